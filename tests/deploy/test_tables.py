@@ -7,13 +7,30 @@ from pydantic import BaseModel
 
 from docs.tools.tables.fields import list_field_rows
 from docs.tools.tables.folders import read_summary
-from docs.tools.tables.json_fields import format_section
+from docs.tools.tables.json_fields import Field, JsonObject, format_section, read_section
 from docs.tools.tables.markdown import format_block, format_table, replace_blocks
 from docs.tools.tables.pages import TABLES_BY_PAGE, render_page
 from quorate.inventory.file_schema import build_schema
-from worker.service.json.fields.declaration import Field, JsonObject
-from worker.service.json.fields.shared import GATE
-from worker.service.json.fields.standard import CLUSTER
+from worker.service.json.answer import Answer
+from worker.service.json.plans import GateAnswer
+
+GATE = read_section(GateAnswer)
+
+
+class Row(Answer):
+    cluster: str
+    node: str | None
+    """Its own meaning."""
+
+
+class Rows(Answer, heading="quorate rows"):
+    cluster: str
+    rows: list[Row]
+    """The rows."""
+
+
+class UnexplainedAnswer(Answer):
+    colour: str
 
 
 class HalfExplained(BaseModel):
@@ -49,9 +66,13 @@ def test_inventory_field_without_a_meaning_is_refused() -> None:
         list(list_field_rows(HalfExplained, HalfExplained.model_json_schema()))
 
 
+def test_json_field_without_a_meaning_is_refused() -> None:
+    with pytest.raises(ValueError, match="write a docstring below UnexplainedAnswer.colour"):
+        read_section(UnexplainedAnswer)
+
+
 def test_standard_json_field_is_named_without_a_row() -> None:
-    rows = Field("rows", "list", "The rows.", fields=(CLUSTER, Field("node", "string?", "Its own meaning.")))
-    assert format_section(JsonObject("quorate rows", (CLUSTER, rows))).splitlines()[2:] == [
+    assert format_section(read_section(Rows)).splitlines()[2:] == [
         "[Standard fields](#standard-fields): `cluster`.",
         "",
         "| field | type | meaning |",

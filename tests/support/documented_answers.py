@@ -7,10 +7,9 @@ from functools import cache
 from typing import Any
 
 from docs.tools.tables.commands import list_named_commands
-from docs.tools.tables.json_fields import SECTIONS_BY_BLOCK, format_inner_prefix
+from docs.tools.tables.json_fields import SECTIONS_BY_BLOCK, Field, JsonObject, format_inner_prefix, read_section
 from tests.support.repository import ROOT
-from worker.service.json.fields.declaration import Field, JsonObject
-from worker.service.json.fields.standard import EVERY_COMMAND
+from worker.service.json.shared import CommonFields
 
 EXIT_PARAGRAPH = re.compile(r"^The exit code is .+$", re.MULTILINE)
 EXIT_CODE = re.compile(r"\b(\d+) (?:if|after|whatever) ")
@@ -55,7 +54,7 @@ def documented_rows() -> dict[str, tuple[FieldRow, ...]]:
         for section in sections
         for command in list_named_commands(section.heading)
     }
-    return {"": tuple(walk_object(EVERY_COMMAND)), **found}
+    return {"": tuple(walk_object(read_section(CommonFields))), **found}
 
 
 def walk_object(declared: JsonObject, prefix: str = "") -> Iterator[FieldRow]:

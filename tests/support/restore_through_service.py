@@ -23,7 +23,7 @@ from worker.inventory_file import Settings
 from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.runtime.wiring import Wiring
-from worker.service.json.plans import plan_json
+from worker.service.json.plans import build_plan_answer
 from worker.service.operations.plan_and_run import Planner, plan_operation, run_planned_operation
 from worker.service.operations.requests import build_request
 from worker.service.operations.steering import control_operation
@@ -63,7 +63,7 @@ async def restore_with_hold(fakes: OperationsOnFakes, wiring: Wiring) -> dict[st
     settings, requester = wiring.settings, Requester("ann", ("quorum-healthy",), "a test")
     request = build_request(settings, "restore", "demo", requester, RestoreOptions())
     planned = await plan_operation(wrap_wiring(wiring), "restore", request)
-    report: dict[str, Any] = {"operation": request.operation, "plan": plan_json(planned.plan, str)}
+    report: dict[str, Any] = {"operation": request.operation, "plan": build_plan_answer(planned.plan).to_json()}
 
     fakes.cluster.wrong["members.verify"] = DidNotConverge("the members elect no leader")
     try:

@@ -16,7 +16,7 @@ from tests.support.demo_cluster import INVENTORY
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN
 from worker.cli.views.open_operation import format_approval
-from worker.service.json.open_operation import approval_json
+from worker.service.json.open_operation import build_approval_answer
 from worker.service.text.audit import build_audit_rows
 
 BOB = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIsQmMWxMv0pPNGx7PaSZuBqMZ0eeXWm2yRQhzNlDkmz"
@@ -188,7 +188,7 @@ class TestMessagesWhileWaiting:
         assert "--as" not in text  # the name would be another person's
 
     def test_awaited_approval_json_has_same_facts(self) -> None:
-        assert approval_json(KEYED, "restore-1", str) == {
+        assert build_approval_answer(KEYED, "restore-1").to_json() == {
             "digest": DIGEST,
             "until": "2026-11-28T15:30:00Z",
             "people": 2,

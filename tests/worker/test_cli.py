@@ -34,8 +34,9 @@ from worker.__main__ import run_command_line
 from worker.runtime.operations_client import OperationRun
 from worker.service.health.overview import choose_shown_operations
 from worker.service.inputs import make_operation_id
-from worker.service.json.plans import REPLACEMENT_FIELDS, RESTORE_FIELDS
-from worker.service.json.schedules import HISTORY_FIELDS, RUN_FIELDS, SWITCH_FIELDS
+from worker.service.json.plans import ReplacementPlanAnswer, RestorePlanAnswer
+from worker.service.json.schedules import HistoryAnswer, TriggeredRunAnswer
+from worker.service.schedules.schedule_actions import SwitchAnswer
 
 pytestmark = pytest.mark.slow
 
@@ -130,10 +131,10 @@ class TestCommandsWithoutDaemon:
         ("words", "fields"),
         [
             (("ls",), ("schedules",)),
-            (("run-now", "demo"), RUN_FIELDS),
-            (("pause", "demo", "--reason", "CHG-7"), SWITCH_FIELDS),
-            (("resume", "demo"), SWITCH_FIELDS),
-            (("history", "demo"), HISTORY_FIELDS),
+            (("run-now", "demo"), TriggeredRunAnswer.after_error),
+            (("pause", "demo", "--reason", "CHG-7"), SwitchAnswer.list_fields()),
+            (("resume", "demo"), SwitchAnswer.list_fields()),
+            (("history", "demo"), HistoryAnswer.list_fields()),
         ],
     )
     def test_schedule_commands_without_daemon_name_start_command(
@@ -447,7 +448,7 @@ class TestReplaceMember:
         assert {each["id"] for each in output["refusals"]} >= {"no-quorum", "node-unreachable"}
         code, output = cli.json("plan", "replace-member", "demo", "a")
         assert code == 4
-        assert set(REPLACEMENT_FIELDS) <= set(output)
+        assert set(ReplacementPlanAnswer.after_error) <= set(output)
 
     def test_replace_member_plan_shows_quorum_per_step(self, cli: InProcessCli) -> None:
         code, out, _ = cli("plan", "replace-member", "demo", "a")
@@ -474,7 +475,7 @@ class TestRestore:
         cli.keep_snapshot()
         (code, first), (_, second) = cli.json("plan", "restore", "demo"), cli.json("plan", "restore", "demo")
         assert (code, first["digest"]) == (4, second["digest"])
-        assert set(RESTORE_FIELDS) <= set(first)
+        assert set(RestorePlanAnswer.after_error) <= set(first)
         assert [refusal["id"] for refusal in first["refusals"]] == ["majority-unreachable"]
 
     def test_restore_plan_text_shows_losses_and_closed_gates(self, cli: InProcessCli) -> None:

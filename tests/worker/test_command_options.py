@@ -11,6 +11,7 @@ from quorate.errors import Detached
 from tests.support.in_process_cli import Capture, InProcessCli
 from worker.__main__ import run_command_line
 from worker.cli.common.confirmation import ask_for_name
+from worker.cli.common.context import CliContext
 
 pytestmark = pytest.mark.slow
 
@@ -127,5 +128,5 @@ def test_ctrl_c_at_confirmation_states_that_nothing_was_started(
 
     monkeypatch.setattr("builtins.input", interrupted)
     with pytest.raises(Detached, match="^nothing was started$"):
-        ask_for_name("Replace a member of", "demo", {})
+        ask_for_name(CliContext(), "Replace a member of", "demo")
     assert "Replace a member of demo? Type its name to confirm" in capsys.readouterr().err

@@ -14,10 +14,9 @@ from tests.support.interface import commands as every_command
 from tests.support.interface import promised_answers
 from tests.support.released import SAMPLES, sample
 from tests.support.repository import ROOT
-from worker.cli import (
-    preflight,
-)
-from worker.service.json import backups, defrag, drills, plans, schedules
+from worker.service import defrag, preflight
+from worker.service.backups.verify import CheckedSnapshot
+from worker.service.json import drills, plans, schedules
 from worker.service.kit.wheels import list_pages
 from worker.service.page_index import read_page_index
 
@@ -154,20 +153,28 @@ class TestCommands:
         ("command", "fields"),
         [
             *((COMMAND_BY_RUNBOOK.get(each.name, each.name), each.json_fields) for each in list_runbooks()),
-            ("preflight", preflight.FIELDS),
-            ("plan replace-member", plans.REPLACEMENT_FIELDS),
-            ("plan restore", plans.RESTORE_FIELDS),
-            ("defrag", defrag.DEFRAG_FIELDS),
-            ("snapshots verify", backups.VERIFY_FIELDS),
-            ("snapshots pull", backups.VERIFY_FIELDS),
-            ("drill ls", (*drills.LS_FIELDS, *drills.DUE_FIELDS, *drills.VALIDATE_FIELDS)),
-            ("schedule ls", schedules.LS_FIELDS),
-            ("schedule run-now", schedules.RUN_FIELDS),
+            ("preflight", preflight.PreflightAnswer.list_required_fields()),
+            ("plan replace-member", plans.ReplacementPlanAnswer.after_error),
+            ("plan restore", plans.RestorePlanAnswer.after_error),
+            ("defrag", defrag.DefragAnswer.list_required_fields()),
+            ("snapshots verify", CheckedSnapshot.list_fields()),
+            ("snapshots pull", CheckedSnapshot.list_fields()),
+            (
+                "drill ls",
+                {
+                    *drills.DrillList.list_fields(),
+                    *drills.DueDrills.list_fields(),
+                    *drills.ValidatedScenario.list_fields(),
+                }
+                - {"error"},
+            ),
+            ("schedule ls", schedules.ScheduleAnswer.list_fields()),
+            ("schedule run-now", schedules.TriggeredRunAnswer.after_error),
         ],
     )
     def test_json_page_lists_fields_of_every_command(self, command: str, fields: tuple[str, ...]) -> None:
         declared = {row.path.removeprefix("schedules[].") for row in documented_rows()[f"quorate {command}"]}
-        assert set(fields) - declared == set(), "declare these fields in worker/service/json/fields/"
+        assert set(fields) - declared == set(), "declare these fields in the answer of the command"
 
     def test_json_page_has_every_command_that_prints_json(self) -> None:
         printing = {name for name, each in every_command().items() if "--output" in each["options"]}

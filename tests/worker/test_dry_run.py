@@ -95,8 +95,8 @@ def test_adoption_dry_run_names_the_step_and_the_real_command(capsys: Capture) -
     parent = root().make_context("quorate", [])
     here = CliContext(context=root().commands["adopt"].make_context("adopt", ["demo", "--dry-run"], parent=parent))
     found = AdoptedOperation(plan("restore-1"), "swap", "swap", undoing=False, turn=1)
-    assert show_adoption(here, OutputForm.TABLE, found) == 0
+    assert show_adoption(here, found) == 0
     out = capsys.readouterr().out
     assert ("restore-1 is at step swap" in out, out.endswith("\nnext: quorate adopt demo\n")) == (True, True)
-    assert show_adoption(here, OutputForm.JSON, found) == 0
+    assert show_adoption(replace(here, output=OutputForm.JSON), found) == 0
     assert json.loads(capsys.readouterr().out)["plan"]["step"] == "swap"

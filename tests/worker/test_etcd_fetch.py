@@ -12,7 +12,7 @@ from tests.support.etcd_mirror import serve_etcd_release
 from tests.support.in_process_cli import InProcessCli
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.setup.etcd_fetch import ReleaseFetch
+from worker.service.setup.etcd_fetch import FetchedRelease, ReleaseFetch
 
 
 @pytest.fixture
@@ -27,7 +27,9 @@ def fetch(tmp_path, capsys, published):
     wiring = Wiring(load_settings(InProcessCli(tmp_path, capsys).config), chain="cli")
 
     def fetch_archive(*source):
-        release = ReleaseFetch(wiring, ReleaseSource(*source), Ticket("fetch-1", 1, 1, "fetch"), {"archives": []})
+        release = ReleaseFetch(
+            wiring, ReleaseSource(*source), Ticket("fetch-1", 1, 1, "fetch"), FetchedRelease.build_empty(archives=[])
+        )
         release.copy_archive(PublishedArchive("3.6.7-k3s1", platform.machine()), tmp_path / "copy")
         assert (tmp_path / "copy").read_bytes() == published.archive.read_bytes()
 

@@ -47,8 +47,8 @@ from worker.service.health.fleet_file import (
 )
 from worker.service.health.fresh_overview import build_overview
 from worker.service.health.overview import ServerState, build_fleet_overview
-from worker.service.json.health import read_cluster_json
-from worker.service.json.overview import overview_json
+from worker.service.json.health import read_recent_inspection
+from worker.service.json.overview import build_status_answer
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.schedules.schedule_status import ScheduleStatus
 
@@ -222,8 +222,8 @@ def test_file_gives_the_same_json_as_the_fleet_with_holds_and_approvals(tmp_path
         write_fleet_file(settings, fleet)
         overview = read_published_overview(settings, NO_FILTER)
     expected = replace(build_fleet_overview(fleet), recalled_at=overview.recalled_at)
-    clusters = overview_json(overview, str)["clusters"]
-    assert clusters == overview_json(expected, str)["clusters"]
+    clusters = build_status_answer(overview).to_json()["clusters"]
+    assert clusters == build_status_answer(expected).to_json()["clusters"]
     assert [each["now"]["waits_for"] for each in clusters if each["now"]] == ["approval", "choice"]
 
 
@@ -260,7 +260,7 @@ def test_large_fleet_fits_one_screen_with_the_worst_first():
 def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli, watch, monkeypatch):
     monkeypatch.setattr("worker.service.json.health.SURVEY_WAIT_S", 60)
     watch.follow_inventory()
-    shown = asyncio.run(read_cluster_json(watch, "c11", str))
+    shown = asyncio.run(read_recent_inspection(watch, "c11")).to_json()
     _, inspected = cli.json("inspect", "c11")
     assert (shown.keys(), shown["quorum"]) == (inspected.keys(), inspected["quorum"])
 

@@ -28,7 +28,6 @@ from tests.support.state_changes import build_state, change_state
 from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import print_result
-from worker.cli.common.output import OutputForm
 from worker.cli.views.findings import render_recovery_options
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.results import render_result_details
@@ -66,7 +65,7 @@ def test_no_differences_after_lost_quorum_does_not_promise_that_nothing_was_lost
 
 
 def test_result_of_restore_from_member_ends_with_the_backup_command(capsys: pytest.CaptureFixture[str]) -> None:
-    assert print_result(replace(RESTORED, next="quorate backup demo"), HERE, OutputForm.TABLE) == 0
+    assert print_result(replace(RESTORED, next="quorate backup demo"), HERE) == 0
     text = capsys.readouterr().out
     assert "the copy that this restore has stored counts as degraded" in text
     assert text.endswith("next: quorate backup demo\n")

@@ -28,7 +28,7 @@ from worker.cli.views.status import render_overview
 from worker.cli.views.terminal import measure_text, prepare_for_terminal
 from worker.service.health.cluster_health import ClusterHealth, summarize_health
 from worker.service.health.overview import Overview, ServerState
-from worker.service.json.health import cluster_health_json
+from worker.service.json.health import build_inspection_answer
 
 GIB, MIB = 2**30, 2**20
 HERE = CliContext()
@@ -161,7 +161,7 @@ def test_inspect_screen_heading_lists_different_etcd_versions(tmp_path: Path) ->
 
 
 def test_inspect_json_agrees_with_screen(tmp_path: Path) -> None:
-    said = cluster_health_json(looked(tmp_path, seen()), HERE.format_advice)
+    said = build_inspection_answer(looked(tmp_path, seen())).to_json(HERE.format_advice)
     first, second, silent, *_ = said["members"]
     assert (first["behind"], second["behind"], silent.get("behind")) == (0, 8, None)
     assert first["fsync_p99_s"] == pytest.approx(0.002)

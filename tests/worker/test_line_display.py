@@ -7,7 +7,6 @@ from quorate.engine.operation import OperationProgress, StepRecord
 from tests.support.sample_fleet import build_open_operation
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import LineDisplay
-from worker.cli.common.output import OutputForm
 from worker.cli.views.long_steps import LongSteps
 
 RUNNING = StepRecord("stage", "a", "running")
@@ -19,7 +18,7 @@ def build_progress(*steps: StepRecord) -> OperationProgress:
 
 
 def follow(*steps: StepRecord) -> None:
-    display = LineDisplay(CliContext(is_verbose=True), OutputForm.TABLE)
+    display = LineDisplay(CliContext(is_verbose=True))
     for step in steps:
         display.show_status(build_open_operation("demo", progress=build_progress(step)))
     display.close()

@@ -21,7 +21,7 @@ from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.operations_list import format_operation_cells
 from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
-from worker.service.json.operations import operation_rows_json
+from worker.service.json.operations import build_operation_rows
 from worker.service.operations.open_operation import advise_while_unapproved
 from worker.service.operations.operations_list import choose_main_operation, choose_operations
 from worker.service.records.record_lookup import find_last_ended
@@ -56,8 +56,9 @@ def running(name: str, **more: object) -> OperationStatus:
 
 def test_operations_ls_shows_time_person_and_duration() -> None:
     name = operation("backup")
-    (row,) = operation_rows_json([record(name, outcome="verified", snapshot="demo/1")], (), (), str)
-    assert format_operation_cells(row) == [
+    (listed,) = build_operation_rows([record(name, outcome="verified", snapshot="demo/1")], (), ())
+    row = listed.to_json()
+    assert format_operation_cells(listed) == [
         name,
         "demo",
         "verified",
@@ -77,16 +78,18 @@ def test_operations_ls_shows_the_newest_and_all_that_run(kind: str, limit: int, 
 
 
 def test_operations_ls_prefers_recorded_duration() -> None:
-    (row,) = operation_rows_json([record(operation("restore"), outcome="restored", duration_s=8.04)], (), (), str)
-    assert (row["duration_s"], format_operation_cells(row)[-1]) == (8.04, "8.0 s")
+    (listed,) = build_operation_rows([record(operation("restore"), outcome="restored", duration_s=8.04)], (), ())
+    row = listed.to_json()
+    assert (row["duration_s"], format_operation_cells(listed)[-1]) == (8.04, "8.0 s")
 
 
 def test_operations_ls_shows_operation_waiting_for_approval() -> None:
     name = operation("restore")
     awaiting = AwaitedApproval(DIGEST, 2, ("ann",), BEGAN + 1800, ("ann", "bob"), reason="both disks are gone")
     status = running(name, awaiting=awaiting)
-    (row,) = operation_rows_json((), [status.run], [status], str)
-    assert (row["state"], row["waits_for"], format_operation_cells(row)[2]) == (
+    (listed,) = build_operation_rows((), [status.run], [status])
+    row = listed.to_json()
+    assert (row["state"], row["waits_for"], format_operation_cells(listed)[2]) == (
         "running",
         "approval",
         "waits for approval",
@@ -100,8 +103,9 @@ def test_operations_ls_shows_operation_waiting_for_approval() -> None:
 def test_operations_ls_shows_held_operation() -> None:
     hold = Hold(1, "start", "b: no such unit", (HoldChoice.RETRY,))
     status = running(operation("restore"), hold=hold)
-    (row,) = operation_rows_json((), [status.run], [status], str)
-    assert (row["state"], row["waits_for"], format_operation_cells(row)[2]) == ("running", "choice", "held")
+    (listed,) = build_operation_rows((), [status.run], [status])
+    row = listed.to_json()
+    assert (row["state"], row["waits_for"], format_operation_cells(listed)[2]) == ("running", "choice", "held")
     assert "is held at step start: b: no such unit" in next(format_waiting(status, str))
 
 
@@ -137,7 +141,8 @@ def test_failing_step_shows_attempt_last_error_and_next_try() -> None:
     progress = OperationProgress("restore-1", "running", "Stop etcd", (step,), {"stop": "Stop etcd"})
     heard = ActivityStatus("b", "", 4, None, "IndexError: list index out of range", next_attempt_at=BEGAN + 9)
     status = running(operation("restore"), progress=progress, activities=(heard,))
-    (row,) = operation_rows_json((), [status.run], [status], str)
+    (listed,) = build_operation_rows((), [status.run], [status])
+    row = listed.to_json()
     assert row["attempts"] == [
         {
             "step": "stop",
@@ -156,8 +161,9 @@ def test_drill_shows_approval_awaited_by_its_restore() -> None:
     restore, drill = operation("restore", 60), operation("drill")
     hold = Hold(1, "verify-api", "cluster: not ready", (HoldChoice.RETRY, HoldChoice.ABORT))
     status = running(drill, child=running(restore, hold=hold))
-    (row,) = operation_rows_json((), [status.run], [status], str)
-    assert (row["waits_for"], format_operation_cells(row)[2]) == ("choice", "held")
+    (listed,) = build_operation_rows((), [status.run], [status])
+    row = listed.to_json()
+    assert (row["waits_for"], format_operation_cells(listed)[2]) == ("choice", "held")
     (line,) = format_waiting(status, str)
     assert line.splitlines() == [
         f"{restore} is held at step verify-api: cluster: not ready",

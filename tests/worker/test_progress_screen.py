@@ -27,7 +27,7 @@ from tests.support.recorded_plans import read_request_and_plan
 from tests.support.sample_fleet import build_open_operation
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import OperationFollower, print_result
-from worker.cli.common.output import OutputForm, print_text
+from worker.cli.common.output import print_text
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.phase_lines import format_ended_lines, format_running_line
 from worker.cli.views.results import render_result
@@ -89,14 +89,14 @@ def test_progress_and_result_take_at_most_12_rows(
     if is_terminal:
         use_terminal(monkeypatch, 100)
     monkeypatch.setattr("time.time", lambda: 101.0)  # no step is slow
-    follower = OperationFollower(CliContext(), OutputForm.TABLE, 60, {})
+    follower = OperationFollower(CliContext(), 60)
     display, closed = follower.choose_display(), build_open_operation("prod", is_closed=True)
     follower.report_start(closed.run)
     for place in range(len(DONE)):
         display.show_status(build_open_operation("prod", progress=run_step(place)))
     display.show_status(replace(closed, progress=build_progress(*DONE)))
     display.close()
-    print_result(RESULT, CliContext(), OutputForm.TABLE)
+    print_result(RESULT, CliContext())
     output = capsys.readouterr().out
     rows = read_rows(output)
     assert len(rows) <= 12 and max(map(len, rows)) <= 100, "\n".join(rows)
@@ -108,7 +108,7 @@ def test_progress_and_result_take_at_most_12_rows(
 
 def test_wait_for_approval_stays_on_a_terminal(capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
     use_terminal(monkeypatch, 80)
-    display = OperationFollower(CliContext(), OutputForm.TABLE, 60, {}).choose_display()
+    display = OperationFollower(CliContext(), 60).choose_display()
     awaiting = AwaitedApproval("3f9a" * 16, 2, ("ada",), 2e9)
     for status in ({}, {"awaiting": awaiting}, {"awaiting": awaiting}, {}):
         display.show_status(build_open_operation("prod", progress=build_progress(), **status))
@@ -121,7 +121,7 @@ def test_line_that_is_printed_meanwhile_stays_above_the_running_phase(
     capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     use_terminal(monkeypatch, 80)
-    display = OperationFollower(CliContext(), OutputForm.TABLE, 60, {}).choose_display()
+    display = OperationFollower(CliContext(), 60).choose_display()
     for line in ("first", "second"):
         display.show_status(build_open_operation("prod", progress=run_step(1)))
         print_text(line)
@@ -130,7 +130,7 @@ def test_line_that_is_printed_meanwhile_stays_above_the_running_phase(
 
 def test_slow_step_is_reported_on_a_terminal_until_it_ends(capsys: Capture, monkeypatch: pytest.MonkeyPatch) -> None:
     use_terminal(monkeypatch, 80)
-    display = OperationFollower(CliContext(), OutputForm.TABLE, 60, {}).choose_display()
+    display = OperationFollower(CliContext(), 60).choose_display()
     stalled = ActivityStatus("a", "", 1, None, started_at=100.0)
     display.show_status(build_open_operation("prod", progress=run_step(0), activities=(stalled,)))
     output = capsys.readouterr().out
@@ -177,7 +177,7 @@ def test_cancelled_phase_is_not_done() -> None:
 
 
 def test_all_that_is_worse_is_shown_with_one_next_line(capsys: Capture) -> None:
-    print_result(replace(RESULT, worse=WORSE), CliContext(), OutputForm.TABLE)
+    print_result(replace(RESULT, worse=WORSE), CliContext())
     output = capsys.readouterr().out
     shown = ("a: x is stopped", "b: x is stopped", "ssh b start x", "quorate backup prod")
     assert [each for each in shown if each not in output] == []
@@ -186,7 +186,7 @@ def test_all_that_is_worse_is_shown_with_one_next_line(capsys: Capture) -> None:
 
 def test_next_line_after_an_error_is_that_of_the_error(capsys: Capture) -> None:
     error = OperationError("failed", "a: no space", "quorate doctor prod")
-    print_result(replace(RESULT, outcome="undone", worse=WORSE, error=error), CliContext(), OutputForm.TABLE)
+    print_result(replace(RESULT, outcome="undone", worse=WORSE, error=error), CliContext())
     out, err = capsys.readouterr()
     assert ("ssh a start x" in out, "next:" in out, err.endswith("next: quorate doctor prod\n")) == (
         True,

@@ -45,7 +45,7 @@ from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 from worker.service.backups.listing import BackupReader, ReadMode
 from worker.service.backups.lookup import find_snapshot, read_marks
-from worker.service.backups.protect import ProtectionChange, change_protection
+from worker.service.backups.protect import ProtectionAnswer, ProtectionChange, change_protection
 from worker.service.health.stored_log import read_stored_log
 from worker.service.records.record_lookup import find_stored_record
 from workflows.backup import get_store_failure
@@ -481,10 +481,12 @@ def test_protection_goes_to_every_store_and_names_one_that_has_not_got_it(daemon
     backup, warnings = daemon.add_backup("here"), list[str]()
     daemon.add_backup("second")
     change = ProtectionChange(snapshot=backup.id, store="", protects=True, actor="ada", reason="upgrade")
-    change_protection(daemon.wiring, change, fields={}, warn=pytest.fail)
+    change_protection(daemon.wiring, change, answer=ProtectionAnswer.build_empty(), warn=pytest.fail)
     assert [read_marks(daemon.wiring, backup, each).protected for each in daemon.stores] == [True, True]
     daemon.stores["here"].refusing.set()
-    change_protection(daemon.wiring, replace(change, protects=False), fields={}, warn=warnings.append)
+    change_protection(
+        daemon.wiring, replace(change, protects=False), answer=ProtectionAnswer.build_empty(), warn=warnings.append
+    )
     assert "the store here has not got the mark" in warnings[-1]
     assert not read_marks(daemon.wiring, backup, "second").protected
 
@@ -500,7 +502,7 @@ def test_store_that_has_missed_a_protection_keeps_the_backup_and_gets_the_mark_l
     backup, other, *_ = (daemon.add_backup(store, minutes) for store in daemon.stores for minutes in range(3))
     daemon.stores["second"].refusing.set()
     change = ProtectionChange(snapshot=backup.id, store="", protects=True, actor="ada", reason="upgrade")
-    change_protection(daemon.wiring, change, fields={}, warn=print)
+    change_protection(daemon.wiring, change, answer=ProtectionAnswer.build_empty(), warn=print)
     daemon.thaw()
     daemon.stores["here"].refusing.set()
     assert list_removable(daemon, "second") == [other.id]

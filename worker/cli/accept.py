@@ -1,11 +1,19 @@
 """`quorate accept`: end the findings about what an operation has left worse."""
 
+from collections.abc import Sequence
+
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OperationId, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text
-from worker.service.json.open_operation import acceptance_json
+from worker.cli.common.output import OutputForm
+from worker.service.json.answer import Answer
+
+
+class Acceptance(Answer, heading="quorate accept"):
+    operation: str
+    accepted: Sequence[str] = ()
+    """The messages of the findings that you have accepted."""
 
 
 def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = OutputForm.TABLE) -> int:
@@ -19,11 +27,8 @@ def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     """
     from worker.service.operations.steering import accept_regressions
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, acceptance_json(operation, [])):
-        messages = accept_regressions(cli.open_settings(), operation)
-    if output is OutputForm.JSON:
-        print_json(acceptance_json(operation, messages))
-    else:
-        print_text("\n".join(f"accepted  {each}" for each in messages))
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(Acceptance, operation=operation) as answer:
+        answer.accepted = accept_regressions(cli.open_settings(), operation)
+    cli.print_answer(answer, lambda: "\n".join(f"accepted  {each}" for each in answer.accepted))
     return 0

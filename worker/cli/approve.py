@@ -6,14 +6,15 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.operation_query import run_steering_command, send_to_operation
 from worker.cli.common.options import ActorOption, OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_document, print_json, print_text, print_warning
 from worker.cli.views.open_operation import format_approval
 from worker.service.inputs import get_actor
-from worker.service.json.open_operation import approval_json, approval_message_json
+from worker.service.json.answer import ABSENT
+from worker.service.json.open_operation import DecisionAnswer, build_approval_answer
 from worker.service.operations.open_operation import advise_while_unapproved, needs_passkey
 
 if TYPE_CHECKING:
@@ -66,40 +67,40 @@ def approve(
     from worker.cli.common.approval_signature import sign_approval
     from worker.service.operations.approval import read_pending_approval, send_approval
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     if dry_run or not digest:
-        return show_awaited_approval(cli, operation, digest, output, dry_run=dry_run)
+        return show_awaited_approval(cli, operation, digest, dry_run=dry_run)
     if sum((key is not None, signature is not None, print_message)) > 1:
         raise BadInput("expected one of --key, --signature, --print-message")
     if print_message:
-        return print_approval_message(cli, operation, digest, output)
+        return print_approval_message(cli, operation, digest)
 
     async def sign_and_send(control: OperationControl) -> str:
         pending = await read_pending_approval(control)
         proof = sign_approval(pending, digest, key, signature)
         return await send_approval(control, pending, digest=digest, actor=get_actor(actor_option), signature=proof)
 
-    return run_steering_command(cli, operation, sign_and_send, output)
+    return run_steering_command(cli, operation, sign_and_send)
 
 
-def show_awaited_approval(cli: CliContext, operation: str, digest: str, output: OutputForm, *, dry_run: bool) -> int:
+def show_awaited_approval(cli: CliContext, operation: str, digest: str, *, dry_run: bool) -> int:
     """Show the awaited approval. Unless that was all that was asked for, fail: nothing has been approved."""
     from worker.cli.views.recorded_outcome import render_record
     from worker.service.operations.approval import read_pending_approval
     from worker.service.records.record_lookup import find_record
 
-    with json_errors(cli, output, {"operation": operation, "done": None}) as fields:
+    with cli.open_answer(DecisionAnswer, operation=operation) as answer:
         pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)
-        fields["approval"] = approval_json(pending.awaiting, operation, cli.format_advice)
+        answer.approval = build_approval_answer(pending.awaiting, operation)
         if digest:
             pending.check_digest(digest)
-        if output is OutputForm.TABLE:
+        if not cli.is_json:
             print_text(render_record(find_record(cli.build_wiring(), operation), cli.style, is_open=True))
             waiting = format_approval(pending.awaiting, operation, cli.format_advice, cli.console_url)
             print_text(f"{operation} {waiting}")
         advice = advise_while_unapproved(pending.awaiting, operation)
         if dry_run:
-            return end_dry_run(cli, output, fields, fields["approval"], advice=advice)
+            return end_dry_run(cli, answer, answer.approval, advice=advice)
         if needs_passkey(pending.awaiting):
             raise BadInput("nothing was approved: a passkey approves only in the console", next=advice)
         raise BadInput(
@@ -107,17 +108,18 @@ def show_awaited_approval(cli: CliContext, operation: str, digest: str, output: 
         )
 
 
-def print_approval_message(cli: CliContext, operation: str, digest: str, output: OutputForm) -> int:
+def print_approval_message(cli: CliContext, operation: str, digest: str) -> int:
     """Print exactly the bytes to sign, and on standard error how to sign them."""
     from quorate.engine.approval import APPROVAL_NAMESPACE
     from worker.service.operations.approval import advise_handing_in, read_pending_approval
 
-    with json_errors(cli, output, {"operation": operation, "message": None}):
+    with cli.open_answer(DecisionAnswer, operation=operation, done=ABSENT, message=None) as answer:
         pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)
         pending.check_digest(digest)
     advice = advise_handing_in(operation, digest)
-    if output is OutputForm.JSON:
-        print_json(approval_message_json(operation, pending.message, advice, cli.format_advice))
+    if cli.is_json:
+        answer.message, answer.next = pending.message, advice
+        print_json(answer.to_json(cli.format_advice))
     else:
         print_document(pending.message)
         print_warning(f"to sign it:  ssh-keygen -Y sign -n {APPROVAL_NAMESPACE} -f KEY message")

@@ -2,9 +2,9 @@
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OperationId, OutputOption
-from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
+from worker.cli.common.output import OutputForm, get_colours
 
 app = typer.Typer(
     help="Show and verify the audit trail of an operation.", no_args_is_help=True, rich_markup_mode=None
@@ -18,14 +18,12 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     Each action has its time, its node, its exit code and its duration.
     """
     from worker.cli.views.audit import render_trail
-    from worker.service.json.audit import trail_json
+    from worker.service.json.audit import build_trail_answer
     from worker.service.records.audit_trail import find_trail
 
-    record = find_trail(get_cli_context(ctx).build_store_wiring(), operation)
-    if output is OutputForm.JSON:
-        print_json(trail_json(operation, record))
-    else:
-        print_text(render_trail(record))
+    cli = get_cli_context(ctx, output)
+    record = find_trail(cli.build_store_wiring(), operation)
+    cli.print_answer(lambda: build_trail_answer(operation, record), lambda: render_trail(record))
     return 0
 
 
@@ -36,16 +34,14 @@ def verify(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     The exit code is 7 if a record is changed, missing or in the wrong place.
     """
     from worker.cli.views.audit import render_intact_trail
-    from worker.service.json.audit import trail_verification_json
+    from worker.service.json.audit import TrailVerificationAnswer
     from worker.service.records.audit_trail import verify_trail
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, trail_verification_json(operation)) as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(TrailVerificationAnswer, operation=operation) as answer:
         verification = verify_trail(cli.build_store_wiring(), operation)
-        fields.update(trail_verification_json(operation, verification))
+        answer.sealed, answer.records = verification.is_sealed, verification.record_count
+        answer.broken = verification.problems
         verification.require_intact()
-    if output is OutputForm.JSON:
-        print_json(fields)
-    else:
-        print_text(render_intact_trail(verification, get_colours()))
+    cli.print_answer(answer, lambda: render_intact_trail(verification, get_colours()))
     return 0

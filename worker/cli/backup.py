@@ -5,11 +5,12 @@ from typing import Annotated
 import typer
 
 from quorate.errors import QuorateError
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm
 from worker.service.inputs import get_actor, parse_duration_option
+from worker.service.json.backups import BackupAnswer
 
 AcceptOption = Annotated[
     str,
@@ -48,16 +49,16 @@ def backup(
     """
     from worker.service.backups.requests import build_backup_failure, prepare_backup
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {}, runbook="backup") as fields:
-        follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(BackupAnswer, runbook="backup") as answer:
+        follower = OperationFollower(cli, parse_duration_option(wait_timeout))
         settings = cli.open_settings()
         request = prepare_backup(settings, cluster, get_actor(actor_option), accept_reason=accept, member=member)
         try:
             result = follower.start_and_wait(settings, "backup", request)
         except QuorateError as error:
-            if "operation" in fields and (failure := build_backup_failure(error)):
-                fields["outcome"] = "failed"
+            if hasattr(answer, "operation") and (failure := build_backup_failure(error)):
+                answer.outcome = "failed"
                 raise failure from error
             raise
-    return print_result(result, cli, output)
+    return print_result(result, cli)

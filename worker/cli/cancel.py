@@ -35,8 +35,7 @@ def cancel(
     without an undo.
     """
     return run_steering_command(
-        get_cli_context(ctx),
+        get_cli_context(ctx, output),
         operation,
         lambda control: control.cancel(get_actor(actor_option), reason=reason),
-        output,
     )

@@ -7,9 +7,9 @@ from typing import Annotated
 import typer
 
 from quorate.errors import Corrupt
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ClusterName, OutputOption, StoreName
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm
 
 DEFAULT_SPAN_S = 3600.0
 
@@ -55,16 +55,15 @@ def changes(
     from quorate.text.times import parse_past_time
     from worker.cli.views.changes import render_changes
     from worker.service.changes import ChangesQuery, list_changes, list_key_versions
-    from worker.service.json.changes import CHANGES_FIELDS, changes_json
+    from worker.service.json.changes import ChangesAnswer, build_changes_answer
 
-    cli, now = get_cli_context(ctx), time.time()
-    with json_errors(cli, output, dict.fromkeys(CHANGES_FIELDS)):
+    cli, now = get_cli_context(ctx, output), time.time()
+    with cli.open_answer(ChangesAnswer):
         end = math.inf if until is None else parse_past_time(until, option="--until", now=now)
         start = min(end, now) - DEFAULT_SPAN_S if since is None else parse_past_time(since, option="--since", now=now)
         wiring, query = cli.build_wiring(), ChangesQuery(cluster, start, end, namespace, store)
         change_list = list_key_versions(wiring, query, name) if name else list_changes(wiring, query)
-    if output is OutputForm.JSON:
-        print_json(changes_json(change_list, cli.format_advice))
-    else:
-        print_text(render_changes(change_list, cli.style, shows_all=shows_all))
+    cli.print_answer(
+        lambda: build_changes_answer(change_list), lambda: render_changes(change_list, cli.style, shows_all=shows_all)
+    )
     return Corrupt.exit_code if change_list.damaged else 0

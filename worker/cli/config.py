@@ -1,15 +1,27 @@
 """`quorate config`: validate the inventory, show it with defaults, print its schema."""
 
+from collections.abc import Sequence
 from functools import partial
+from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_json, print_warning
+from worker.service.json.answer import Answer
 
 app = typer.Typer(help="Check and show the inventory file.", no_args_is_help=True, rich_markup_mode=None)
+
+
+class ValidatedConfig(Answer, heading="quorate config validate"):
+    config: Path
+    """The file that was checked."""
+    clusters: Sequence[str]
+    """The names of its clusters."""
+    warnings: Sequence[str]
+    """One sentence for each [setting that is valid but probably a mistake](docs/reference/input.md#warnings)."""
 
 
 @app.command()
@@ -21,19 +33,19 @@ def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int
     """
     from quorate.inventory.fields import join_some
     from worker.inventory_file import find_inventory_path
-    from worker.service.json.config import validation_json
     from worker.service.schedules.drill_schedules import find_schedule_mistakes
     from worker.service.settings import read_settings
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     folder = find_inventory_path(cli.config).resolve().parent
     settings = cli.settings = read_settings(cli.config, partial(find_schedule_mistakes, folder))
-    if output is OutputForm.JSON:
-        print_json(validation_json(settings))
-    else:
+    if not cli.is_json:
         for warning in settings.warnings:
             print_warning(f"warning: {warning}")
-        print_text(f"{settings.path} is valid; clusters: {join_some(sorted(settings.inventory.clusters))}")
+    answer = ValidatedConfig(
+        config=settings.path, clusters=sorted(settings.inventory.clusters), warnings=settings.warnings
+    )
+    cli.print_answer(answer, lambda: f"{answer.config} is valid; clusters: {join_some(answer.clusters)}")
     return 0
 
 
@@ -45,9 +57,9 @@ def schema(
     ] = False,
 ) -> int:
     """Print the JSON schema of the inventory, for editors."""
-    from worker.service.json.config import schema_json
+    from quorate.inventory.file_schema import build_schema
 
-    print_json(schema_json(included=included))
+    print_json(build_schema(included=included))
     return 0
 
 
@@ -61,9 +73,7 @@ def show(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     from worker.service.json.config import inventory_json
 
-    data = inventory_json(get_cli_context(ctx).read_settings().inventory)
-    if output is OutputForm.JSON:
-        print_json(data)
-    else:
-        print_text(yaml.safe_dump(data, sort_keys=False, allow_unicode=True).rstrip())
+    cli = get_cli_context(ctx, output)
+    data = inventory_json(cli.read_settings().inventory)
+    cli.print_answer(lambda: data, lambda: yaml.safe_dump(data, sort_keys=False, allow_unicode=True).rstrip())
     return 0

@@ -7,14 +7,24 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ActorOption, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.service.inputs import get_actor
-from worker.service.json.values import success_json
+from worker.service.json.answer import Answer, ErrorAnswer
 
 if TYPE_CHECKING:
     from worker.service.console.access import ConsoleLink
+
+
+class LinkAnswer(Answer, heading="quorate console"):
+    url: str
+    """The link. Keep it secret until it has expired."""
+    name: str
+    """The person whom the link logs in or invites."""
+    expires_at: str
+    """The time at which the link stops working."""
+    error: ErrorAnswer | None = None
 
 
 def console(
@@ -39,23 +49,19 @@ def console(
     """
     from worker.service.console.access import find_settings_for_login, make_invitation, make_login_link
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, dict.fromkeys(("url", "name", "expires_at"))):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(LinkAnswer):
         if invite is None:
             settings = find_settings_for_login(cli.config, print_warning)
             link = make_login_link(settings, get_actor(actor_option))
         else:
             settings = cli.open_settings()
             link = make_invitation(settings, invite)
-    if output is OutputForm.JSON:
-        print_json(success_json({"url": link.url, "name": link.name, "expires_at": link.expires_at}))
-    elif invite:
-        print_text(render_invitation(link))
-    else:
-        has_desktop = bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
-        print_text(render_login_link(link, has_desktop=has_desktop))
-        if has_desktop and sys.stdout.isatty() and not no_browser:
-            open_browser(link, settings.state)
+    has_desktop = bool(os.environ.get("DISPLAY") or os.environ.get("WAYLAND_DISPLAY"))
+    text = render_invitation(link) if invite else render_login_link(link, has_desktop=has_desktop)
+    cli.print_answer(LinkAnswer.build_from(link), lambda: text)
+    if has_desktop and sys.stdout.isatty() and not (cli.is_json or invite or no_browser):
+        open_browser(link, settings.state)
     return 0
 
 

@@ -6,19 +6,13 @@ import typer
 
 from quorate.advice import advise
 from worker.cli.common.confirmation import ask_for_name, check_confirmation
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.operation_options import ConfirmOption
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OutputOption,
-)
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.options import ActorOption, ClusterName, OutputOption
+from worker.cli.common.output import OutputForm
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
-from worker.service.json.defrag import DEFRAG_FIELDS, defrag_plan_json
-from worker.service.json.values import success_json
 
 
 def defrag(
@@ -39,26 +33,21 @@ def defrag(
     The exit code is 3 if the data itself nearly fills the quota.
     """
     from worker.cli.views.defrag import render_defrag_plan, render_defrag_result
-    from worker.service.defrag import plan_defrag, run_defrag
+    from worker.service.defrag import DefragAnswer, defrag_plan_json, plan_defrag, run_defrag
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, dict.fromkeys(DEFRAG_FIELDS), after_refusal=advise("inspect", cluster)) as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(DefragAnswer, after_refusal=advise("inspect", cluster)) as answer:
         wiring = cli.build_wiring()
         wiring.settings.get_cluster(cluster)
         if not dry_run:
             check_confirmation(cli, "defrag", cluster, confirm)
         plan = asyncio.run(plan_defrag(wiring, cluster, get_actor(actor_option)))
-        if output is OutputForm.TABLE:
-            print_text(render_defrag_plan(plan, cli.style.paint))
+        cli.show_text(lambda: render_defrag_plan(plan, cli.style.paint))
         if dry_run:
-            return end_dry_run(cli, output, {**fields, "cluster": cluster}, defrag_plan_json(plan.members))
+            answer.cluster = cluster
+            return end_dry_run(cli, answer, defrag_plan_json(plan))
         if not confirm:
-            ask_for_name("Defragment", cluster, fields)
-        result = run_defrag(
-            wiring, plan, fields=fields, report=print_text if output is OutputForm.TABLE else lambda _: None
-        )
-    if output is OutputForm.JSON:
-        print_json(success_json(fields))
-    else:
-        print_text(render_defrag_result(result, cli.style.paint))
-    return FINDINGS if result.findings else 0
+            ask_for_name(cli, "Defragment", cluster)
+        run_defrag(wiring, plan, answer, report=lambda line: cli.show_text(lambda: line))
+    cli.print_answer(answer, lambda: render_defrag_result(answer, cli.style.paint))
+    return FINDINGS if answer.findings else 0

@@ -40,7 +40,7 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     from worker.cli.views.doctor import render_doctor_checks
     from worker.cli.views.doctor_junit import render_junit
     from worker.service.doctor.run import get_doctor_exit_code, run_doctor
-    from worker.service.json.doctor import doctor_json
+    from worker.service.json.doctor import build_doctor_answer
 
     cli = get_cli_context(ctx)
     wiring = cli.build_wiring()
@@ -48,7 +48,7 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     if output is DoctorOutput.JUNIT:
         print_text(render_junit(checks, cli.format_advice))
     elif output is DoctorOutput.JSON:
-        print_json(doctor_json(checks, cli.format_advice))
+        print_json(build_doctor_answer(checks).to_json(cli.format_advice))
     else:
         print_text(render_doctor_checks(checks, advice, wiring.settings, cli.style))
     return get_doctor_exit_code(checks)

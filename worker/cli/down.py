@@ -2,9 +2,9 @@
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 
 
 def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
@@ -20,14 +20,11 @@ def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     from worker.cli.views.daemon import format_daemon_state
     from worker.service.daemon.stop import find_settings_for_stop, stop_daemon
-    from worker.service.json.daemon import daemon_json
+    from worker.service.json.daemon import DaemonAnswer, build_daemon_answer
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     settings = find_settings_for_stop(cli.config, print_warning)
-    with json_errors(cli, output, {"daemon": None}):
+    with cli.open_answer(DaemonAnswer):
         daemon = asyncio.run(stop_daemon(settings, print_warning))
-    if output is OutputForm.JSON:
-        print_json(daemon_json(daemon))
-    else:
-        print_text(format_daemon_state(daemon))
+    cli.print_answer(build_daemon_answer(daemon), lambda: format_daemon_state(daemon))
     return 0

@@ -6,17 +6,23 @@ from typing import Annotated
 import typer
 
 from quorate.advice import advise
-from quorate.runbooks import get_runbook
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm
 from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.drills import render_drill_list, render_drill_plan, render_due_drills
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
-from worker.service.json.drills import DUE_FIELDS, LS_FIELDS, drill_list_json, due_drills_json, scenario_file_json
+from worker.service.json.drills import (
+    DrillAnswer,
+    DrillList,
+    DueDrills,
+    ValidatedScenario,
+    build_drill_list,
+    build_last_drills,
+)
 
 LONG_TIMEOUT = "4h"
 
@@ -66,9 +72,11 @@ def start(
     """
     from worker.service.operations.drills import prepare_drill
 
-    cli = get_cli_context(ctx)
-    fields = {**get_runbook("drill").build_empty_result(), "scenario": scenario, "cluster": cluster}
-    with json_errors(cli, output, fields, after_refusal=advise("drill ls", comment="lists the other scenarios")):
+    cli = get_cli_context(ctx, output)
+    others = advise("drill ls", comment="lists the other scenarios")
+    with cli.open_answer(
+        DrillAnswer, runbook="drill", scenario=scenario, cluster=cluster, after_refusal=others
+    ) as answer:
         settings = cli.open_settings()
         request = prepare_drill(
             settings,
@@ -80,12 +88,11 @@ def start(
             on_member=on_member,
         )
         if dry_run:
-            if output is OutputForm.TABLE:
-                print_text(render_drill_plan(request, cli.style.paint))
-            return end_dry_run(cli, output, fields, request.scenario.dump_fields())
-        follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
+            cli.show_text(lambda: render_drill_plan(request, cli.style.paint))
+            return end_dry_run(cli, answer, request.scenario.dump_fields())
+        follower = OperationFollower(cli, parse_duration_option(wait_timeout))
         result = follower.start_and_wait(settings, "drill", request)
-    return print_result(result, cli, output)
+    return print_result(result, cli)
 
 
 @app.command()
@@ -96,13 +103,12 @@ def ls(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """
     from worker.service.operations.drills import list_last_drills, read_shipped_scenarios
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {key: [] for key in LS_FIELDS}):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(DrillList):
         scenarios, drills = read_shipped_scenarios(), list_last_drills(cli.open_settings())
-    if output is OutputForm.JSON:
-        print_json(drill_list_json(scenarios, drills))
-    else:
-        print_text(render_drill_list(scenarios, drills, cli.style.paint))
+    cli.print_answer(
+        build_drill_list(scenarios, drills), lambda: render_drill_list(scenarios, drills, cli.style.paint)
+    )
     return 0
 
 
@@ -115,13 +121,10 @@ def due(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """
     from worker.service.operations.drills import list_due_drills
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {key: [] for key in DUE_FIELDS}):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(DueDrills):
         drills = list_due_drills(cli.open_settings())
-    if output is OutputForm.JSON:
-        print_json(due_drills_json(drills))
-    else:
-        print_text(render_due_drills(drills, cli.style))
+    cli.print_answer(DueDrills(due=build_last_drills(drills)), lambda: render_due_drills(drills, cli.style))
     return FINDINGS if drills else 0
 
 
@@ -138,15 +141,12 @@ def validate(
     """
     from worker.service.operations.drills import validate_scenario
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, scenario_file_json(file, None)):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(ValidatedScenario, file=file) as answer:
         scenario = validate_scenario(file, cli.read_settings)
-    if output is OutputForm.JSON:
-        print_json(scenario_file_json(file, scenario))
-    else:
-        print_text(
-            f"{scenario.scenario}: {scenario.title}; {len(scenario.stages)} stages, {len(scenario.proof)} proofs"
-        )
-        if checks := scenario.list_own_checks():
-            print_text(f"checks of the inventory: {', '.join(checks)}")
+    answer.scenario, answer.checks = scenario.scenario, list(scenario.list_own_checks())
+    lines = [f"{scenario.scenario}: {scenario.title}; {len(scenario.stages)} stages, {len(scenario.proof)} proofs"]
+    if answer.checks:
+        lines.append(f"checks of the inventory: {', '.join(answer.checks)}")
+    cli.print_answer(answer, lambda: "\n".join(lines))
     return 0

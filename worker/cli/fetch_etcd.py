@@ -3,17 +3,13 @@
 import typer
 
 from quorate.advice import advise
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.options import ActorOption, ClusterName, EtcdChecksumOption, EtcdReleaseOption, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.terminal import format_next, join_lines
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
-from worker.service.json.fields.backups import FETCH_ETCD
-from worker.service.json.values import success_json
-
-FETCH_FIELDS = FETCH_ETCD.names
 
 
 def fetch_etcd(
@@ -31,16 +27,13 @@ def fetch_etcd(
     checksum. Nothing stays on the nodes.
     """
     from quorate.etcd.published_release import ReleaseSource
-    from worker.service.setup.etcd_fetch import fetch_release
+    from worker.service.setup.etcd_fetch import FetchedRelease, fetch_release
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, dict.fromkeys(FETCH_FIELDS)) as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(FetchedRelease) as answer:
         source, actor = ReleaseSource(etcd_release, tuple(etcd_sha256 or ())), get_actor(actor_option)
-        fetch_release(cli.build_wiring(), cluster, source, actor=actor, fields=fields, report=print_warning)
-    if output is OutputForm.JSON:
-        print_json(success_json(fields))
-    else:
-        fetched = (f"fetched  {each['source']}, SHA-256 {each['sha256']}" for each in fields["archives"])
-        print_text(join_lines((*fetched, *(f"finding  {each}" for each in fields["findings"]))))
-        print_text(format_next(cli.format_advice(replace_inspection(cli, advise("inspect", cluster)))))
-    return FINDINGS if fields["findings"] else 0
+        fetch_release(cli.build_wiring(), cluster, source, actor=actor, answer=answer, report=print_warning)
+    fetched = (f"fetched  {each['source']}, SHA-256 {each['sha256']}" for each in answer.archives)
+    cli.print_answer(answer, lambda: join_lines((*fetched, *(f"finding  {each}" for each in answer.findings))))
+    cli.show_text(lambda: format_next(cli.format_advice(replace_inspection(cli, advise("inspect", cluster)))))
+    return FINDINGS if answer.findings else 0

@@ -4,9 +4,9 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ActorOption, OptionalCluster, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.inputs import get_actor
 
@@ -39,15 +39,11 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
     The command does not log in. The exit code is 3 if a key differs, and 6 if a machine does not answer.
     """
     from worker.cli.views.host_keys import render_host_keys
-    from worker.service.host_keys import advise_trust, compare_host_keys
-    from worker.service.json.host_keys import host_list_json
+    from worker.service.host_keys import advise_trust, build_host_list, compare_host_keys
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     comparisons = compare_host_keys(cli.build_wiring(), cluster)
-    if output is OutputForm.JSON:
-        print_json(host_list_json(comparisons))
-    else:
-        print_text(render_host_keys(comparisons, cli.style, cluster))
+    cli.print_answer(build_host_list(comparisons), lambda: render_host_keys(comparisons, cli.style, cluster))
     if advise_trust(comparisons):
         return FINDINGS
     return UNREACHABLE if any(each.error for each in comparisons) else 0
@@ -69,18 +65,14 @@ def trust(
     The key is pinned only if it has the fingerprint that you give. The change is recorded.
     """
     from worker.cli.views.host_keys import render_trust_result
-    from worker.service.host_keys import find_machine, parse_fingerprint, trust_host_key
-    from worker.service.json.host_keys import TRUST_FIELDS
+    from worker.service.host_keys import TrustedKey, find_machine, parse_fingerprint, trust_host_key
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {**dict.fromkeys(TRUST_FIELDS), "node": node}) as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(TrustedKey, node=node) as answer:
         fingerprint, wiring = parse_fingerprint(fingerprint), cli.build_wiring()
         machine = find_machine(wiring.settings, node, cluster)
-        result = trust_host_key(
-            wiring, machine, fingerprint=fingerprint, actor=get_actor(actor_option), reason=reason, fields=fields
+        pin = trust_host_key(
+            wiring, machine, fingerprint=fingerprint, actor=get_actor(actor_option), reason=reason, answer=answer
         )
-    if output is OutputForm.JSON:
-        print_json(fields)
-    else:
-        print_text(render_trust_result(result, cli.format_advice))
+    cli.print_answer(answer, lambda: render_trust_result(machine, pin, answer.operation, cli.format_advice))
     return 0

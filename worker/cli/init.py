@@ -18,7 +18,7 @@ from worker.cli.common.command_line import is_given
 from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.init_questions import TerminalDialog
 from worker.cli.common.options import ActorOption, EtcdChecksumOption, EtcdReleaseOption, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.setup.dialog import REPEAT
@@ -322,7 +322,7 @@ def init(
     from worker.service.setup.options import InitFlags
     from worker.service.setup.store import StoreFlags
 
-    by_url = is_client_url(address)
+    cli, by_url = get_cli_context(ctx, output), is_client_url(address)
     release = ReleaseSource(etcd_release, tuple(etcd_sha256 or ()))
     flags = InitFlags(
         store=StoreFlags(store, s3_endpoint, s3_region, azure_endpoint, azure_identity),
@@ -330,7 +330,7 @@ def init(
         add=add,
         age_keys=tuple(age_key or ()),
         trust=tuple(trust or ()),
-        config=get_cli_context(ctx).config,
+        config=cli.config,
         out=out if is_given(ctx, "out") else None,
         state_dir=state_dir,
         known_hosts=known_hosts,
@@ -353,17 +353,16 @@ def init(
         refuse_node_options(ctx)
         certificates = read_certificate_files({"ca": ca, "cert": cert, "key": key}, os.environ)
         return run_setup(
-            get_cli_context(ctx),
+            cli,
             lambda dialog, operation: set_up_by_address(
                 flags, address, certificates, dialog, operation=operation, actor=actor
             ),
-            output,
         )
     from worker.service.setup.cluster_setup import set_up_cluster
 
     ssh = build_ssh_flags(ctx, address, port, ssh_config, jump=jump, identity=identity, certificate=certificate)
     ssh = replace(ssh, allows_sudo_log=allow_sudo_log)
-    return run_setup(get_cli_context(ctx), partial(set_up_cluster, flags, ssh, actor=actor), output)
+    return run_setup(cli, partial(set_up_cluster, flags, ssh, actor=actor))
 
 
 def is_client_url(address: str) -> bool:
@@ -376,16 +375,14 @@ def refuse_node_options(ctx: typer.Context) -> None:
             raise BadInput(f"{each.opts[0]} is for a cluster with SSH, so leave it out with a URL; nothing was done")
 
 
-def run_setup(
-    cli: CliContext, set_up: Callable[[SetupDialog, str], tuple[InitOptions, InitResult]], output: OutputForm
-) -> int:
+def run_setup(cli: CliContext, set_up: Callable[[SetupDialog, str], tuple[InitOptions, InitResult]]) -> int:
     """Write the inventory, print the result, and return the exit code."""
     import asyncio
 
     from worker.cli.views.init import render_init_result
     from worker.inventory_file import Settings
     from worker.service.doctor.diagnosis import has_outage
-    from worker.service.json.init import init_result_json
+    from worker.service.json.init import build_init_answer
     from worker.service.setup.cluster_setup import add_outage, diagnose_new_cluster
     from worker.service.setup.findings import advise_after_init, is_default_inventory, list_findings
     from worker.service.setup.git_ignore import ignore_private_files
@@ -393,7 +390,7 @@ def run_setup(
 
     operation = make_operation_id("init")
     # The questions go to stderr. If that is a file, nobody sees them.
-    dialog = TerminalDialog(may_ask=sys.stdin.isatty() and sys.stderr.isatty() and output is OutputForm.TABLE)
+    dialog = TerminalDialog(may_ask=sys.stdin.isatty() and sys.stderr.isatty() and not cli.is_json)
     try:
         options, result = set_up(dialog, operation)
     except QuorateError as error:
@@ -406,10 +403,10 @@ def run_setup(
         result = ask_for_webhook(options, result, dialog)
     cli.config = None if is_default_inventory(options.inventory_path) else options.inventory_path
     cli.settings = Settings(options.inventory_path, result.content.inventory)
-    if output is OutputForm.JSON:
-        print_json(init_result_json(options, result, cli.format_advice(advise_after_init(options, result, overview))))
-    else:
-        print_text(render_init_result(options, result, overview, operation, cli.style))
+    cli.print_answer(
+        lambda: build_init_answer(options, result, advise_after_init(options, result, overview)),
+        lambda: render_init_result(options, result, overview, operation, cli.style),
+    )
     return FINDINGS if any(list_findings(options, result)) else 0
 
 

@@ -10,7 +10,7 @@ import typer
 from quorate.errors import BadInput
 from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.options import ClusterName, OutputOption
-from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, can_redraw, print_warning
 from worker.cli.views.terminal import CLEAR_SCREEN
 from worker.service.exit_codes import FINDINGS
 
@@ -51,14 +51,14 @@ def inspect(
         raise BadInput(f"every survey asks every node and member: the minimum is {EVERY_S_MIN:g} s")
     if watch and wait:
         raise BadInput("--watch repeats until Ctrl-C and --wait ends by itself: give one of them")
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     wiring = cli.build_wiring()
     if watch:
-        return watch_cluster(cli, wiring, cluster, seconds or EVERY_S, output)
-    return show_cluster(cli, wiring, cluster, output, wait=wait)
+        return watch_cluster(cli, wiring, cluster, seconds or EVERY_S)
+    return show_cluster(cli, wiring, cluster, wait=wait)
 
 
-def watch_cluster(cli: CliContext, wiring: Wiring, cluster: str, every_s: float, output: OutputForm) -> int:
+def watch_cluster(cli: CliContext, wiring: Wiring, cluster: str, every_s: float) -> int:
     """Repeat until Ctrl-C; return the exit code of the last survey."""
     exit_code, is_first, is_interrupted = 0, True, False
 
@@ -70,7 +70,7 @@ def watch_cluster(cli: CliContext, wiring: Wiring, cluster: str, every_s: float,
     previous_handler = signal.signal(signal.SIGINT, interrupt)
     try:
         while not is_interrupted:
-            exit_code = show_cluster(cli, wiring, cluster, output, separator="" if is_first else "-" * 40)
+            exit_code = show_cluster(cli, wiring, cluster, separator="" if is_first else "-" * 40)
             is_first = False
             time.sleep(0.0 if is_interrupted else every_s)
     except KeyboardInterrupt:
@@ -81,28 +81,22 @@ def watch_cluster(cli: CliContext, wiring: Wiring, cluster: str, every_s: float,
 
 
 def show_cluster(
-    cli: CliContext,
-    wiring: Wiring,
-    cluster: str,
-    output: OutputForm,
-    separator: str | None = None,
-    *,
-    wait: bool = False,
+    cli: CliContext, wiring: Wiring, cluster: str, separator: str | None = None, *, wait: bool = False
 ) -> int:
     """Survey the cluster once and print it. `separator` separates it from the previous output, if there is one."""
     from worker.cli.views.inspect import render_cluster
     from worker.service.health.cluster_health import add_daemon_state, await_starting_processes, read_detailed_health
     from worker.service.health.next_command import read_daemon_presence
-    from worker.service.json.health import cluster_health_json
+    from worker.service.json.health import build_inspection_answer
 
     if wait:
         await_starting_processes(wiring, cluster, print_warning)
     daemon = read_daemon_presence(wiring.settings)
     health = add_daemon_state(read_detailed_health(wiring, cluster, waited=wait), daemon, None)
-    if output is OutputForm.JSON:
-        print_json(cluster_health_json(health, cli.format_advice))
-    else:
-        print_text(separate_screens(render_cluster(health, cli.style, daemon), separator))
+    cli.print_answer(
+        lambda: build_inspection_answer(health),
+        lambda: separate_screens(render_cluster(health, cli.style, daemon), separator),
+    )
     return FINDINGS if health.findings else 0
 
 

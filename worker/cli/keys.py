@@ -5,13 +5,11 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.options import ClusterName, OutputOption, StoreName
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.keys import render_key_list, render_new_key
 from worker.service.exit_codes import FINDINGS
-from worker.service.json.keys import LS_FIELDS, ROTATE_FIELDS, TEST_FIELDS, key_list_json, new_key_json
-from worker.service.json.values import success_json
 
 app = typer.Typer(help="Manage the keys that decrypt backups.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -36,15 +34,12 @@ def ls(ctx: typer.Context, cluster: ClusterName, output: OutputOption = OutputFo
     For each recipient, the list shows whether a key on this machine belongs to it, and whether the newest backup is
     encrypted for it.
     """
-    from worker.service.keys import list_keys
+    from worker.service.keys import KeyList, list_keys
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, dict.fromkeys(LS_FIELDS)):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(KeyList):
         keys = list_keys(cli.build_wiring(), cluster)
-    if output is OutputForm.JSON:
-        print_json(key_list_json(keys))
-    else:
-        print_text(render_key_list(keys, cli.format_advice))
+    cli.print_answer(keys, lambda: render_key_list(keys, cli.format_advice))
     return FINDINGS if keys.advice else 0
 
 
@@ -60,17 +55,14 @@ def try_identity(
 
     Quorate fetches, decrypts and compares the whole backup, and keeps nothing.
     """
-    from worker.service.keys import decrypt_newest_backup
+    from worker.service.keys import KeyTest, decrypt_newest_backup
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, dict.fromkeys(TEST_FIELDS)) as fields:
-        newest = decrypt_newest_backup(
-            cli.build_wiring(), cluster, identity, store=store, fields=fields, warn=print_warning
-        )
-    if output is OutputForm.JSON:
-        print_json(success_json(fields))
-    else:
-        print_text(f"{identity} decrypts {newest.id}: {newest.size_bytes} bytes, sha256 {newest.sha256}")
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(KeyTest) as answer:
+        decrypt_newest_backup(cli.build_wiring(), cluster, identity, store=store, answer=answer, warn=print_warning)
+    cli.print_answer(
+        answer, lambda: f"{identity} decrypts {answer.snapshot}: {answer.size_bytes} bytes, sha256 {answer.sha256}"
+    )
     return 0
 
 
@@ -82,7 +74,7 @@ def new(ctx: typer.Context, cluster: ClusterName, to: NewFileOption, output: Out
 
     To replace the present key, use `quorate keys rotate`.
     """
-    return make_key(get_cli_context(ctx), cluster, to, output, is_replacement=False)
+    return make_key(get_cli_context(ctx, output), cluster, to, is_replacement=False)
 
 
 @app.command()
@@ -96,16 +88,13 @@ def rotate(
 
     To add a key and continue to encrypt for the present one too, use `quorate keys new`.
     """
-    return make_key(get_cli_context(ctx), cluster, to, output, is_replacement=True)
+    return make_key(get_cli_context(ctx, output), cluster, to, is_replacement=True)
 
 
-def make_key(cli: CliContext, cluster: str, file: Path, output: OutputForm, *, is_replacement: bool) -> int:
-    from worker.service.keys import create_key
+def make_key(cli: CliContext, cluster: str, file: Path, *, is_replacement: bool) -> int:
+    from worker.service.keys import NewKey, create_key
 
-    with json_errors(cli, output, dict.fromkeys(ROTATE_FIELDS)):
+    with cli.open_answer(NewKey):
         key = create_key(cli.build_wiring(), cluster, file)
-    if output is OutputForm.JSON:
-        print_json(new_key_json(key, cli.format_advice))
-    else:
-        print_text(render_new_key(key, cli.format_advice, is_replacement=is_replacement))
+    cli.print_answer(key, lambda: render_new_key(key, cli.format_advice, is_replacement=is_replacement))
     return 0

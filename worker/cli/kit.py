@@ -1,5 +1,6 @@
 """`quorate kit`: export one file with everything that an empty machine needs, except for the keys."""
 
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated
@@ -8,11 +9,11 @@ import typer
 
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm
 from worker.cli.views.kit import render_kit_check, render_kit_export
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import parse_duration_option
-from worker.service.json.kit import kit_check_json, kit_export_json
+from worker.service.json.answer import Answer
 
 app = typer.Typer(help="Make a kit for recovery from an empty machine.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -25,6 +26,33 @@ OlderThanOption = Annotated[
 ]
 
 
+class KitExport(Answer, heading="quorate kit export"):
+    file: Path
+    """The kit that was written."""
+    version: str
+    """The version of Quorate in it."""
+    python: str
+    """The version of Python and the platform that the kit needs."""
+    bring: Mapping[str, str]
+    """The secrets that are not in the kit and that you have to bring. Each key is a field of the inventory, and its
+    value is the reference."""
+    contents: Sequence[str]
+    """The names of the files in the kit."""
+    findings: Sequence[str]
+    """Sentences that say what the kit lacks."""
+
+
+class KitCheck(Answer, heading="quorate kit check"):
+    file: Path
+    """The kit that was checked."""
+    made_at: datetime
+    """The time at which it was written."""
+    version: str
+    """The version of Quorate in it."""
+    findings: Sequence[str]
+    """Sentences that say why the kit is outdated."""
+
+
 @app.command()
 def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = OutputForm.TABLE) -> int:
     """Write a recovery kit into a zip file.
@@ -34,12 +62,14 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     """
     from worker.service.kit.archive import export_kit
 
-    wiring = get_cli_context(ctx).build_wiring()
+    cli = get_cli_context(ctx, output)
+    wiring = cli.build_wiring()
     result = export_kit(wiring, file, datetime.now(UTC))
-    if output is OutputForm.JSON:
-        print_json(kit_export_json(file, result))
-    else:
-        print_text(render_kit_export(file, result, needs_temporal=not wiring.settings.inventory.temporal.address))
+    answer = KitExport.build_from(
+        result.kit, file=file, contents=sorted(result.kit.contents), findings=result.findings
+    )
+    needs_temporal = not wiring.settings.inventory.temporal.address
+    cli.print_answer(answer, lambda: render_kit_export(file, result, needs_temporal=needs_temporal))
     return FINDINGS if result.findings else 0
 
 
@@ -57,10 +87,9 @@ def check(
     """
     from worker.service.kit.archive import check_kit, open_kit
 
-    older_than_s, kit = parse_duration_option(older_than), open_kit(file)
-    findings = check_kit(get_cli_context(ctx).build_wiring(), kit, datetime.now(UTC), older_than_s)
-    if output is OutputForm.JSON:
-        print_json(kit_check_json(file, kit, findings))
-    else:
-        print_text(render_kit_check(file, kit, findings))
+    cli, older_than_s, kit = get_cli_context(ctx, output), parse_duration_option(older_than), open_kit(file)
+    findings = check_kit(cli.build_wiring(), kit, datetime.now(UTC), older_than_s)
+    cli.print_answer(
+        KitCheck.build_from(kit, file=file, findings=findings), lambda: render_kit_check(file, kit, findings)
+    )
     return FINDINGS if findings else 0

@@ -7,7 +7,7 @@ import typer
 
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OperationId, OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.open_operation import format_waiting
 
 OPERATIONS_SHOWN = 100
@@ -43,19 +43,19 @@ def ls(
     The newest operation is first.
     """
     from worker.cli.views.operations_list import format_operation_list
-    from worker.service.json.operations import operation_list_json
+    from worker.service.json.operations import build_operation_list_answer
     from worker.service.operations.operations_list import list_operations, list_operations_if_idle
     from worker.service.settings import open_settings_in_force
 
-    cli, limit = get_cli_context(ctx), 0 if everything else limit
+    cli, limit = get_cli_context(ctx, output), 0 if everything else limit
     settings = open_settings_in_force(cli.config) or cli.open_settings()
     operations = list_operations_if_idle(settings, kind=kind, limit=limit) or asyncio.run(
         list_operations(cli.settings or cli.open_settings(), kind=kind, limit=limit, warn=print_warning)
     )
-    if output is OutputForm.JSON:
-        print_json(operation_list_json(operations, cli.format_advice))
-    else:
-        print_text("\n".join(format_operation_list(operations, cli.format_advice, cli.console_url)))
+    cli.print_answer(
+        lambda: build_operation_list_answer(operations),
+        lambda: "\n".join(format_operation_list(operations, cli.format_advice, cli.console_url)),
+    )
     return 0
 
 
@@ -66,17 +66,14 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
     The path of its audit trail is shown too. The exit code is 0 whatever the outcome was.
     """
     from worker.cli.views.recorded_outcome import render_record
-    from worker.service.json.operations import operation_json
+    from worker.service.json.operations import build_operation_answer
     from worker.service.operations.operations_list import read_open_status
     from worker.service.records.record_lookup import find_record
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     record = find_record(cli.build_store_wiring(), operation)
     status = asyncio.run(read_open_status(cli.open_settings(), record.operation))
-    if output is OutputForm.JSON:
-        print_json(operation_json(record, status, cli.format_advice))
-    else:
-        print_text(render_record(record, cli.style))
-        for line in format_waiting(status, cli.format_advice, cli.console_url) if status else ():
-            print_text(line)
+    cli.print_answer(lambda: build_operation_answer(record, status), lambda: render_record(record, cli.style))
+    if status:
+        cli.show_text(lambda: "\n".join(format_waiting(status, cli.format_advice, cli.console_url)) or None)
     return 0

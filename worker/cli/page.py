@@ -4,8 +4,9 @@ from typing import Annotated
 
 import typer
 
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import get_columns
 
 PageName = Annotated[
@@ -18,19 +19,19 @@ PageName = Annotated[
 ]
 
 
-def page(name: PageName = "", output: OutputOption = OutputForm.TABLE) -> int:
+def page(ctx: typer.Context, name: PageName = "", output: OutputOption = OutputForm.TABLE) -> int:
     """Print a runbook, or explain an alert, a gate or a finding.
 
     An explanation says what it means, what to check and what to do. The command needs no inventory.
     """
     from worker.cli.views.page import render_names, render_page
-    from worker.service.json.page import page_index_json, page_json
+    from worker.service.json.page import build_page_answer, build_page_list
     from worker.service.kit.wheels import list_pages
     from worker.service.page_index import read_page_index
 
-    index = read_page_index(list_pages())
-    if output is OutputForm.JSON:
-        print_json(page_json(index, name) if name else page_index_json(index))
+    cli, index = get_cli_context(ctx, output), read_page_index(list_pages())
+    if name:
+        cli.print_answer(lambda: build_page_answer(index, name), lambda: render_page(index, name, get_columns()))
     else:
-        print_text(render_page(index, name, get_columns()) if name else render_names(index))
+        cli.print_answer(build_page_list(index), lambda: render_names(index))
     return 0

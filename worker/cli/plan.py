@@ -5,26 +5,20 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.advice import advise
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
-from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.operation_options import (
     SOURCE_PARAMETERS,
-    FromKeptOption,
-    FromMemberOption,
     OddOneOutOption,
-    OldTokenOption,
     OverrideGateOption,
-    PoweredOffOption,
     ReasonOption,
     ReplacedMemberArgument,
-    SiteEndpointOption,
-    SnapshotOrFileOption,
-    WithoutOption,
+    RestoreFlags,
+    add_restore_flags,
     is_source_named,
     select_replaced_member,
 )
 from worker.cli.common.options import ClusterName, OutputOption, StoreName
-from worker.cli.common.output import OutputForm, print_json, print_text
+from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.requester import Requester
@@ -50,21 +44,14 @@ def describe_plan_group() -> None:
 
 
 @app.command()
+@add_restore_flags(before={"powered_off": ("override_gate", "reason")})
 def restore(
     ctx: typer.Context,
     cluster: ClusterName,
     *,
-    snapshot: SnapshotOrFileOption = "latest",
-    at: AtOption = None,
-    revision: RevisionOption = None,
-    from_member: FromMemberOption = "",
-    from_kept: FromKeptOption = "",
+    flags: RestoreFlags,
     override_gate: OverrideGateOption = None,
     reason: ReasonOption = "",
-    powered_off: PoweredOffOption = None,
-    without: WithoutOption = None,
-    endpoint: SiteEndpointOption = "",
-    with_old_token: OldTokenOption = False,
     store: StoreName = "",
     dry_run: PlanOnlyOption = False,  # noqa: ARG001 - a plan is always a dry run
     output: OutputOption = OutputForm.TABLE,
@@ -77,42 +64,25 @@ def restore(
     `quorate restore CLUSTER --dry-run` shows the same plan. Use that form to try the very command that you will run,
     with options such as --confirm.
     """
-    from quorate.engine.options import RestoreOptions
     from worker.cli.common.sudo_consent import advise_consent
-    from worker.service.backups.file_names import resolve_snapshot_option
-    from worker.service.json.plans import RESTORE_FIELDS, plan_json
+    from worker.service.json.plans import RestorePlanAnswer, build_plan_answer
     from worker.service.operations.plan_and_run import make_plan
     from worker.service.operations.plans import choose_source_options, use_other_store
-    from worker.service.operations.requests import build_request, choose_default_moment
+    from worker.service.operations.requests import build_request
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
-    with json_errors(cli, output, dict.fromkeys(RESTORE_FIELDS), after_refusal=advise("page", "restore")):
+    with cli.open_answer(RestorePlanAnswer, after_refusal=advise("page", "restore")):
         wiring = cli.build_wiring()
-        moment = (
-            read_moment_choice(at, revision)
-            if is_source_named(ctx)
-            else choose_default_moment(wiring.settings, cluster)
-        )
-        options = RestoreOptions(
-            snapshot=resolve_snapshot_option(snapshot, wiring.settings.get_cluster(cluster)),
-            from_member=from_member,
-            from_kept=from_kept,
-            powered_off=tuple(powered_off or ()),
-            without=tuple(without or ()),
-            moment=moment,
-            endpoint=endpoint,
-            with_old_token=with_old_token,
-        )
+        options = flags.read_options(cli, cluster)
         request = build_request(wiring.settings, "restore", cluster, requester, options, store=store)
         with advise_consent(cli.rebuild_command(verb="restore", without=("dry_run", "output"))):
             plan = use_other_store(make_plan(wiring, "restore", request), store)
-    if output is OutputForm.JSON:
-        print_json(plan_json(plan, cli.format_advice))
-    else:
-        dropped = (*SOURCE_PARAMETERS, "dry_run", "output")
-        source = choose_source_options(plan, is_source_named=is_source_named(ctx))
-        print_plan(cli, plan, cli.rebuild_command(*source, verb="restore", without=dropped))
+    source = choose_source_options(plan, is_source_named=is_source_named(ctx))
+    real_command = cli.rebuild_command(*source, verb="restore", without=(*SOURCE_PARAMETERS, "dry_run", "output"))
+    cli.print_answer(
+        build_plan_answer(plan, RestorePlanAnswer), lambda: render_plan_and_next(cli, plan, real_command)
+    )
     return REFUSED_EXIT if plan.refusals else 0
 
 
@@ -138,30 +108,30 @@ def replace_member(
     """
     from quorate.engine.options import ReplacementOptions
     from worker.cli.common.sudo_consent import advise_consent
-    from worker.service.json.plans import REPLACEMENT_FIELDS, replacement_plan_json
+    from worker.service.json.plans import ReplacementPlanAnswer, build_plan_answer
     from worker.service.operations.plan_and_run import make_plan
+    from worker.service.operations.plans import get_replaced_member
     from worker.service.operations.requests import build_request
 
-    cli, runbook = get_cli_context(ctx), "replace-member"
+    cli, runbook = get_cli_context(ctx, output), "replace-member"
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
-    with json_errors(cli, output, dict.fromkeys(REPLACEMENT_FIELDS), after_refusal=advise("page", runbook)):
+    with cli.open_answer(ReplacementPlanAnswer, after_refusal=advise("page", runbook)):
         wiring = cli.build_wiring()
         options = ReplacementOptions(select_replaced_member(member, odd_one_out=odd_one_out))
         real_command = cli.rebuild_command(verb=runbook, without=("dry_run", "output"))
         with advise_consent(real_command):
             plan = make_plan(wiring, runbook, build_request(wiring.settings, runbook, cluster, requester, options))
-    if output is OutputForm.JSON:
-        print_json(replacement_plan_json(plan, cli.format_advice))
-    else:
-        print_plan(cli, plan, real_command)
+    answer = build_plan_answer(
+        plan, ReplacementPlanAnswer, member=get_replaced_member(plan), quorum=plan.quorum, afterwards=plan.afterwards
+    )
+    cli.print_answer(answer, lambda: render_plan_and_next(cli, plan, real_command))
     return REFUSED_EXIT if plan.refusals else 0
 
 
-def print_plan(cli: CliContext, plan: Plan, real_command: Advice) -> None:
-    """Print the plan, and then the command that carries it out, or the one that follows its refusal."""
+def render_plan_and_next(cli: CliContext, plan: Plan, real_command: Advice) -> str:
+    """Render the plan, and then the command that carries it out, or the one that follows its refusal."""
     from worker.cli.views.plan import render_plan
     from worker.service.operations.plans import NextCommand, choose_next_command
 
-    print_text(render_plan(plan, cli.style))
     next_command = choose_next_command(plan, cli.rebuild_command()) if plan.refusals else NextCommand(real_command)
-    print_text(f"\n{format_next(next_command.format_line(cli.format_advice))}")
+    return f"{render_plan(plan, cli.style)}\n\n{format_next(next_command.format_line(cli.format_advice))}"

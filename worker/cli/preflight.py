@@ -5,15 +5,13 @@ from typing import Annotated
 import typer
 
 from worker.cli.common import completion
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.operation_options import OverrideGateOption, ReasonOption
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
-from worker.cli.common.output import OutputForm, get_colours, print_json, print_text
+from worker.cli.common.output import OutputForm, get_colours
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
-from worker.service.json.preflight import FIELDS, preflight_plan_json
-from worker.service.json.values import success_json
 
 MembersArgument = Annotated[
     list[str] | None,
@@ -62,10 +60,10 @@ def preflight(
     To check that a backup and a restore would work, use `quorate doctor`.
     """
     from worker.cli.views.preflight import render_figures, render_preflight_plan
-    from worker.service.preflight import check_overrides, plan_preflight, run_preflight
+    from worker.service.preflight import PreflightAnswer, check_overrides, plan_preflight, run_preflight
 
-    cli, overrides = get_cli_context(ctx), override_gate or ()
-    with json_errors(cli, output, dict.fromkeys(FIELDS)) as fields:
+    cli, overrides = get_cli_context(ctx, output), override_gate or ()
+    with cli.open_answer(PreflightAnswer) as answer:
         check_overrides(overrides, reason)
         wiring = cli.build_wiring(begins_operation=True)
         duration_s = parse_duration_option(duration)
@@ -78,13 +76,10 @@ def preflight(
             load=load,
             overrides=overrides,
         )
-        if output is OutputForm.TABLE:
-            print_text(render_preflight_plan(plan, get_colours()))
+        cli.show_text(lambda: render_preflight_plan(plan, get_colours()))
         if dry_run:
-            return end_dry_run(cli, output, {**fields, "cluster": cluster}, preflight_plan_json(plan))
-        figures = run_preflight(wiring, plan, fields, actor=get_actor(actor_option), reason=reason)
-    if output is OutputForm.JSON:
-        print_json(success_json(fields))
-    else:
-        print_text(render_figures(figures, get_colours()))
-    return FINDINGS if fields["findings"] else 0
+            answer.cluster = cluster
+            return end_dry_run(cli, answer, {"duration_s": plan.duration_s, "actions": list(plan.describe())})
+        run_preflight(wiring, plan, answer, actor=get_actor(actor_option), reason=reason)
+    cli.print_answer(answer, lambda: render_figures(answer, get_colours()))
+    return FINDINGS if answer.findings else 0

@@ -8,9 +8,9 @@ import typer
 
 from worker.cli.common import completion
 from worker.cli.common.command_classes import HelpGroup
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
-from worker.cli.common.output import OutputForm, get_colours, print_document, print_json, print_text
+from worker.cli.common.output import OutputForm, get_colours, print_document, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 
@@ -135,18 +135,15 @@ def verify(
     The command also names the owner of the seal. It needs only the file and the public key.
     """
     from worker.cli.views.report import render_seal
-    from worker.service.json.reports import VERIFY_FIELDS, seal_json
+    from worker.service.json.reports import SealAnswer
     from worker.service.records.reports import open_report_file, verify_report_key
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {**dict.fromkeys(VERIFY_FIELDS), "file": str(file)}) as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(SealAnswer, file=file) as answer:
         sealed = open_report_file(file)
-        fields.update(seal_json(sealed))
-        key_owner = verify_report_key(file, sealed, key, cli.build_wiring)
-    if output is OutputForm.JSON:
-        print_json({**fields, "vouched": key_owner})
-    else:
-        print_text(render_seal(file, sealed, key_owner, get_colours()))
+        answer.add_seal(sealed)
+        answer.vouched = key_owner = verify_report_key(file, sealed, key, cli.build_wiring)
+    cli.print_answer(answer, lambda: render_seal(file, sealed, key_owner, get_colours()))
     return 0 if key_owner else FINDINGS
 
 
@@ -158,12 +155,10 @@ def trend(ctx: typer.Context, cluster: ClusterName, output: OutputOption = Outpu
     duration. Medians are given for all of them and for the last five.
     """
     from worker.cli.views.report import render_cluster_trends
-    from worker.service.json.reports import cluster_trends_json
+    from worker.service.json.reports import build_trends_answer
     from worker.service.records.reports import read_cluster_trends
 
-    history = read_cluster_trends(get_cli_context(ctx).build_wiring(), cluster)
-    if output is OutputForm.JSON:
-        print_json(cluster_trends_json(history))
-    else:
-        print_text(render_cluster_trends(history, get_colours()))
+    cli = get_cli_context(ctx, output)
+    history = read_cluster_trends(cli.build_wiring(), cluster)
+    cli.print_answer(lambda: build_trends_answer(history), lambda: render_cluster_trends(history, get_colours()))
     return 0

@@ -5,21 +5,8 @@ from typing import TYPE_CHECKING
 import typer
 
 from worker.cli.common.context import CliContext, get_cli_context
-from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
-from worker.cli.common.operation_options import (
-    FromKeptOption,
-    FromMemberOption,
-    OldTokenOption,
-    PoweredOffOption,
-    SharedOptions,
-    SiteEndpointOption,
-    SnapshotOrFileOption,
-    WithoutOption,
-    add_shared_options,
-    is_source_named,
-)
+from worker.cli.common.operation_options import RestoreFlags, SharedOptions, add_restore_flags, add_shared_options
 from worker.cli.common.options import ClusterName, StoreName
-from worker.cli.common.output import OutputForm
 
 if TYPE_CHECKING:
     from worker.service.operations.plan_and_run import PlannedRequest
@@ -28,21 +15,9 @@ IMPORT_STEP = "import"
 
 
 @add_shared_options(after={"reason": ("powered_off", "without"), "incident": ("store",)})
+@add_restore_flags()
 def restore(
-    ctx: typer.Context,
-    cluster: ClusterName,
-    *,
-    snapshot: SnapshotOrFileOption = "latest",
-    at: AtOption = None,
-    revision: RevisionOption = None,
-    from_member: FromMemberOption = "",
-    from_kept: FromKeptOption = "",
-    powered_off: PoweredOffOption = None,
-    without: WithoutOption = None,
-    endpoint: SiteEndpointOption = "",
-    with_old_token: OldTokenOption = False,
-    store: StoreName = "",
-    shared: SharedOptions,
+    ctx: typer.Context, cluster: ClusterName, *, flags: RestoreFlags, store: StoreName = "", shared: SharedOptions
 ) -> int:
     """Restore from a backup, a snapshot file, a moment or a member.
 
@@ -59,39 +34,25 @@ def restore(
 
     To see only the plan, add --dry-run. `quorate plan restore` shows the same plan, and can never start a restore.
     """
-    from quorate.engine.options import RestoreOptions
     from worker.cli.common.planned_command import run_planned_command
-    from worker.service.backups.file_names import resolve_snapshot_option
-    from worker.service.operations.requests import choose_default_moment
 
-    def read_options() -> RestoreOptions:
-        settings = get_cli_context(ctx).settings
-        assert settings, "the inventory is read before the options"
-        moment = (
-            read_moment_choice(at, revision) if is_source_named(ctx) else choose_default_moment(settings, cluster)
-        )
-        return RestoreOptions(
-            snapshot=resolve_snapshot_option(snapshot, settings.get_cluster(cluster)),
-            from_member=from_member,
-            from_kept=from_kept,
-            powered_off=tuple(powered_off or ()),
-            without=tuple(without or ()),
-            moment=moment,
-            endpoint=endpoint,
-            with_old_token=with_old_token,
-        )
+    cli = get_cli_context(ctx, shared.output)
 
     def import_file(planned: PlannedRequest) -> PlannedRequest:
-        return (
-            import_confirmed_file(get_cli_context(ctx), planned, shared.output)
-            if planned.plan.chosen.file
-            else planned
-        )
+        return import_confirmed_file(cli, planned) if planned.plan.chosen.file else planned
 
-    return run_planned_command(ctx, "restore", cluster, shared, read_options, store=store, before_start=import_file)
+    return run_planned_command(
+        ctx,
+        "restore",
+        cluster,
+        shared,
+        lambda: flags.read_options(cli, cluster),
+        store=store,
+        before_start=import_file,
+    )
 
 
-def import_confirmed_file(cli: CliContext, planned: PlannedRequest, output: OutputForm) -> PlannedRequest:
+def import_confirmed_file(cli: CliContext, planned: PlannedRequest) -> PlannedRequest:
     """Import the file of the plan, and show that as one step."""
     from worker.cli.common.local_progress import open_local_progress
     from worker.service.backups.file_restore import import_planned_file
@@ -99,9 +60,7 @@ def import_confirmed_file(cli: CliContext, planned: PlannedRequest, output: Outp
     wiring, store = cli.build_wiring(settings=cli.settings), planned.request.store.place
     titles = {IMPORT_STEP: "Import the file into the store"}
     with (
-        open_local_progress(
-            output, heading="IMPORT", titles=titles, place=store, is_verbose=cli.is_verbose
-        ) as progress,
+        open_local_progress(cli, heading="IMPORT", titles=titles, place=store) as progress,
         progress.track_step(IMPORT_STEP),
     ):
         return import_planned_file(wiring, planned, progress.report_activity)

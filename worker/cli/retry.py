@@ -22,8 +22,7 @@ def retry(
     `quorate skip`.
     """
     return run_steering_command(
-        get_cli_context(ctx),
+        get_cli_context(ctx, output),
         operation,
         lambda control: control.resolve_hold("retry", get_actor(actor_option)),
-        output,
     )

@@ -7,11 +7,10 @@ import typer
 
 from quorate.advice import advise
 from quorate.errors import BadInput
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName, StoreName, check_one_scope
-from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 
@@ -70,13 +69,13 @@ def revert(
     from worker.cli.common.sudo_consent import plan_with_consent
     from worker.cli.views.plan import render_plan
     from worker.cli.views.revert import render_differences
-    from worker.service.json.plans import dry_run_plan_json
-    from worker.service.json.undelete import reversion_json
+    from worker.service.json.plans import build_dry_run_plan
+    from worker.service.json.undelete import RevertAnswer, reversion_json
     from worker.service.mistakes.revert import RevertQuery, build_revert_request, prepare_revert, read_change_query
     from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
 
-    cli, output = get_cli_context(ctx), shared.output
-    with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "revert")) as fields:
+    cli = get_cli_context(ctx, shared.output)
+    with cli.open_answer(RevertAnswer, runbook="revert", after_refusal=advise("page", "revert")) as answer:
         if not change:
             check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
         elif objects or namespace or cluster_scoped or prefix or at is not None or revision is not None:
@@ -90,25 +89,21 @@ def revert(
             check_requester(cli, request)
             check_confirmation(cli, "revert", cluster, shared.confirm)
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
-        planned = plan_with_consent(cli, shared, request, fields, lambda asked: prepare_revert(wiring, asked, query))
+        planned = plan_with_consent(cli, shared, request, lambda asked: prepare_revert(wiring, asked, query))
         plan, reversion = planned.plan, get_reversion(planned.request)
-        if output is OutputForm.TABLE:
-            print_text(render_differences(planned.differences, cli.style) + render_plan(plan, cli.style))
+        cli.show_text(lambda: render_differences(planned.differences, cli.style) + render_plan(plan, cli.style))
         if not reversion.items:
-            if output is OutputForm.JSON:
-                print_json(fields | reversion_json(reversion) | {"outcome": "unchanged", "error": None})
-            elif reversion.left_alone:
+            text = "\nNothing differs from that version, so nothing was changed."
+            if reversion.left_alone:
                 advice = advise_after_revert(reversion.left_alone)
-                print_text(f"\nNothing can be reverted, so nothing was changed.\n{format_next(advice)}")
-            else:
-                print_text("\nNothing differs from that version, so nothing was changed.")
+                text = f"\nNothing can be reverted, so nothing was changed.\n{format_next(advice)}"
+            answer.update(**reversion_json(reversion), outcome="unchanged", error=None)
+            cli.print_answer(answer, lambda: text)
             return FINDINGS if reversion.left_alone else 0
         if shared.dry_run:
-            return end_dry_run(
-                cli, output, fields, dry_run_plan_json(plan, cli.format_advice) | reversion_json(reversion)
-            )
+            return end_dry_run(cli, answer, build_dry_run_plan(plan, **reversion_json(reversion)))
         if not shared.confirm:
-            ask_for_name(RUNBOOK.question, cluster, fields)
+            ask_for_name(cli, RUNBOOK.question, cluster)
         confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
-        result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
-    return print_result(result, cli, output)
+        result = follow_planned_operation(cli, wiring.settings, confirmed, shared)
+    return print_result(result, cli)

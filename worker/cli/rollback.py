@@ -2,13 +2,13 @@
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.operation_query import send_to_operation
 from worker.cli.common.options import ActorOption, OperationId, OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm
 from worker.service.inputs import get_actor, parse_duration_option
-from worker.service.json.open_operation import unknown_result_json
+from worker.service.json.results import HeldChangeAnswer
 
 
 def rollback(
@@ -28,12 +28,11 @@ def rollback(
     If the operation still runs, use `quorate cancel`. To end a held operation and leave the nodes as they are, use
     `quorate abort`. To take back a wrong change of objects or keys, use `quorate revert`.
     """
-    cli = get_cli_context(ctx)
-    fields = unknown_result_json(operation)
-    with json_errors(cli, output, fields, runbook="restore"):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(HeldChangeAnswer, runbook="restore", operation=operation):
         settings, timeout_s = cli.open_settings(), parse_duration_option(wait_timeout)
         send_to_operation(
             settings, operation, lambda control: control.resolve_hold("rollback", get_actor(actor_option))
         )
-        result = OperationFollower(cli, output, timeout_s, fields).follow_operation(settings, operation)
-    return print_result(result, cli, output)
+        result = OperationFollower(cli, timeout_s).follow_operation(settings, operation)
+    return print_result(result, cli)

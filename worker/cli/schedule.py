@@ -6,14 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.advice import advise
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
-from worker.cli.common.options import (
-    ActorOption,
-    ClusterName,
-    OptionalCluster,
-    OutputOption,
-)
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.context import CliContext, get_cli_context
+from worker.cli.common.options import ActorOption, ClusterName, OptionalCluster, OutputOption
+from worker.cli.common.output import OutputForm, print_warning
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 
@@ -58,19 +53,16 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
     The list also shows what is paused, and why. The exit code is 3 if there are findings.
     """
     from worker.cli.views.schedules import render_schedules
-    from worker.service.json.schedules import schedule_list_json
+    from worker.service.json.schedules import ScheduleList, build_schedule_list
     from worker.service.schedules.schedule_actions import list_schedules
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     settings = cli.open_settings()
     if cluster:
         settings.get_cluster(cluster)
-    with json_errors(cli, output, schedule_list_json(())):
+    with cli.open_answer(ScheduleList):
         entries = asyncio.run(list_schedules(settings, cluster, print_warning))
-    if output is OutputForm.JSON:
-        print_json(schedule_list_json(entries))
-    else:
-        print_text(render_schedules(entries, cli.style))
+    cli.print_answer(build_schedule_list(entries), lambda: render_schedules(entries, cli.style))
     return FINDINGS if any(each.findings for each in entries) else 0
 
 
@@ -88,18 +80,16 @@ def run_now(
     This also works while the schedule is paused. To take a backup in your own name, use `quorate backup`.
     """
     from worker.cli.views.schedules import render_triggered_run
-    from worker.service.json.schedules import RUN_FIELDS, triggered_run_json
+    from worker.service.json.schedules import TriggeredRunAnswer, build_run_answer
     from worker.service.schedules.schedule_actions import ScheduleName, trigger_schedule
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {**dict.fromkeys(RUN_FIELDS), "cluster": cluster}):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(TriggeredRunAnswer, cluster=cluster) as answer:
         trigger = asyncio.run(
             trigger_schedule(cli.open_settings(), ScheduleName(cluster, drill, maintenance), print_warning)
         )
-    if output is OutputForm.JSON:
-        print_json(triggered_run_json(cluster, trigger, cli.format_advice))
-    else:
-        print_text(render_triggered_run(trigger, cli.format_advice))
+    answer.update(**vars(build_run_answer(trigger.run)), schedule=trigger.schedule_id, next=trigger.advice)
+    cli.print_answer(answer, lambda: render_triggered_run(answer, cli.format_advice))
     return FINDINGS if trigger.run.outcome == "skipped" else 0
 
 
@@ -122,7 +112,7 @@ def pause(
     from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
 
     switch = ScheduleSwitch("pause", get_actor(actor_option), reason)
-    return run_switch(get_cli_context(ctx), ScheduleName(cluster, drill, maintenance), switch, output)
+    return run_switch(get_cli_context(ctx, output), ScheduleName(cluster, drill, maintenance), switch)
 
 
 @app.command()
@@ -142,7 +132,7 @@ def resume(
     from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
 
     name = ScheduleName(cluster, drill, maintenance)
-    return run_switch(get_cli_context(ctx), name, ScheduleSwitch("resume", get_actor(actor_option)), output)
+    return run_switch(get_cli_context(ctx, output), name, ScheduleSwitch("resume", get_actor(actor_option)))
 
 
 @app.command()
@@ -160,30 +150,24 @@ def history(
     The newest run is first. The list goes back as far as the Temporal server keeps the runs.
     """
     from worker.cli.views.schedules import render_schedule_runs
-    from worker.service.json.schedules import HISTORY_FIELDS, schedule_history_json
+    from worker.service.json.schedules import HistoryAnswer, build_run_answer
     from worker.service.schedules.schedule_actions import ScheduleName, list_schedule_runs
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {**dict.fromkeys(HISTORY_FIELDS), "cluster": cluster}):
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(HistoryAnswer, cluster=cluster):
         settings = cli.open_settings()
         schedule_id = ScheduleName(cluster, drill, maintenance).build_id(settings)
         runs = asyncio.run(list_schedule_runs(settings, schedule_id, limit, print_warning))
-    if output is OutputForm.JSON:
-        print_json(schedule_history_json(cluster, schedule_id, runs))
-    else:
-        print_text(render_schedule_runs(runs, cli.style.paint))
+    answer = HistoryAnswer(cluster=cluster, schedule=schedule_id, runs=[build_run_answer(each) for each in runs])
+    cli.print_answer(answer, lambda: render_schedule_runs(answer.runs, cli.style.paint))
     return 0
 
 
-def run_switch(cli: CliContext, name: ScheduleName, switch: ScheduleSwitch, output: OutputForm) -> int:
-    from worker.service.json.schedules import SWITCH_FIELDS
-    from worker.service.schedules.schedule_actions import switch_schedule
+def run_switch(cli: CliContext, name: ScheduleName, switch: ScheduleSwitch) -> int:
+    from worker.service.schedules.schedule_actions import SwitchAnswer, switch_schedule
 
-    with json_errors(cli, output, {**dict.fromkeys(SWITCH_FIELDS), "cluster": name.cluster}) as fields:
-        operation = asyncio.run(switch_schedule(cli.build_wiring(), name, switch, fields=fields, warn=print_warning))
-    if output is OutputForm.JSON:
-        print_json(fields)
-    else:
-        audit_command = cli.format_advice(advise("audit show", operation))
-        print_text(f"{name.cluster}: {switch.note}\n  on record  {audit_command}")
+    with cli.open_answer(SwitchAnswer, cluster=name.cluster) as answer:
+        asyncio.run(switch_schedule(cli.build_wiring(), name, switch, answer, print_warning))
+    audit_command = cli.format_advice(advise("audit show", answer.operation))
+    cli.print_answer(answer, lambda: f"{answer.cluster}: {answer.note}\n  on record  {audit_command}")
     return 0

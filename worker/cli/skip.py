@@ -23,5 +23,5 @@ def skip(
     If you can remove the cause of the failure, do that and use `quorate retry`.
     """
     return run_steering_command(
-        get_cli_context(ctx), operation, lambda control: control.resolve_hold("skip", get_actor(actor_option)), output
+        get_cli_context(ctx, output), operation, lambda control: control.resolve_hold("skip", get_actor(actor_option))
     )

@@ -6,7 +6,7 @@ import typer
 
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OptionalCluster, OutputOption, SnapshotId, StoreName
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_text, print_warning
 from worker.cli.snapshots_browse import browse
 from worker.cli.snapshots_extract import extract
 from worker.cli.snapshots_import import import_snapshot
@@ -16,7 +16,7 @@ from worker.cli.snapshots_pull import pull
 from worker.cli.snapshots_verify import verify
 from worker.cli.views.backups import render_backup_list
 from worker.service.exit_codes import FINDINGS
-from worker.service.json.backups import backup_list_json
+from worker.service.json.backups import build_backup_list_answer
 
 SNAPSHOTS_SHOWN = 100  # people do not read more
 
@@ -48,13 +48,11 @@ def ls(
     """
     from worker.service.backups.listing import ReadMode, list_backups
 
+    cli = get_cli_context(ctx, output)
     mode = ReadMode.REBUILD if rebuild else ReadMode.COMPARE if fresh else ReadMode.CACHE
-    limit = 0 if everything or output is OutputForm.JSON else SNAPSHOTS_SHOWN
-    backup_list = list_backups(get_cli_context(ctx).open_settings(), cluster, store, mode=mode, limit=limit)
-    if output is OutputForm.JSON:
-        print_json(backup_list_json(backup_list))
-    else:
-        print_text(render_backup_list(backup_list))
+    limit = 0 if everything or cli.is_json else SNAPSHOTS_SHOWN
+    backup_list = list_backups(cli.open_settings(), cluster, store, mode=mode, limit=limit)
+    cli.print_answer(lambda: build_backup_list_answer(backup_list), lambda: render_backup_list(backup_list))
     return FINDINGS if backup_list.has_findings else 0
 
 
@@ -66,13 +64,14 @@ def show(
     from worker.cli.views.manifest import render_distrust, render_manifest
     from worker.service.backups.lookup import find_distrust, find_snapshot, read_marks
 
-    wiring = get_cli_context(ctx).build_wiring()
+    cli = get_cli_context(ctx, output)
+    wiring = cli.build_wiring()
     manifest = find_snapshot(wiring, snapshot, store, warn=print_warning)
-    if output is OutputForm.JSON:
-        print_json(manifest.model_dump(mode="json"))
-        return 0
-    print_text(render_manifest(manifest, read_marks(wiring, manifest, store)))
-    if untrusted_backup := find_distrust(wiring, manifest):
+    cli.print_answer(
+        lambda: manifest.model_dump(mode="json"),
+        lambda: render_manifest(manifest, read_marks(wiring, manifest, store)),
+    )
+    if not cli.is_json and (untrusted_backup := find_distrust(wiring, manifest)):
         print_text(render_distrust(untrusted_backup, wiring.find_signers(manifest.cluster).backup_keys))
     return 0
 

@@ -7,17 +7,15 @@ from typing import Annotated
 import typer
 
 from quorate.advice import Advice
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.interrupts import cleanup_on_interrupt
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import ActorOption, OutputOption, SnapshotId, StoreName
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.backups import REMOVING_NOTICE
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
-from worker.service.json.backups import EXTRACT_FIELDS
-from worker.service.json.values import moment_json, success_json
 
 NamespaceOption = Annotated[
     str, typer.Option("--namespace", "-n", metavar="NAME", help="Extract the objects of this namespace.")
@@ -64,10 +62,10 @@ def extract(
     """
     from worker.cli.common.local_progress import open_local_progress
     from worker.cli.views.extract import format_extract_heading, render_extract_result
-    from worker.service.backups.extract import EXTRACT_TITLES, extract_objects, prepare_extraction
+    from worker.service.backups.extract import EXTRACT_TITLES, ExtractAnswer, extract_objects, prepare_extraction
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, dict.fromkeys(EXTRACT_FIELDS)) as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(ExtractAnswer) as answer:
         choice = read_moment_choice(at, revision)
         wiring = cli.build_wiring()
         extraction = prepare_extraction(
@@ -82,21 +80,15 @@ def extract(
             choice=choice,
             warn=print_warning,
         )
-        fields["moment"] = moment_json(extraction.request.moment)
         heading, sandbox = format_extract_heading(extraction), extraction.request.place
         with (
             cleanup_on_interrupt(REMOVING_NOTICE),
-            open_local_progress(
-                output, heading=heading, titles=EXTRACT_TITLES, place=sandbox, is_verbose=cli.is_verbose
-            ) as progress,
+            open_local_progress(cli, heading=heading, titles=EXTRACT_TITLES, place=sandbox) as progress,
         ):
             result = extract_objects(
-                wiring, extraction, progress, fields=fields, advise_other_backup=partial(advise_same_command, cli)
+                wiring, extraction, progress, answer=answer, advise_other_backup=partial(advise_same_command, cli)
             )
-    if output is OutputForm.JSON:
-        print_json(success_json(fields))
-    else:
-        print_text(render_extract_result(result))
+    cli.print_answer(answer, lambda: render_extract_result(result))
     return FINDINGS if result.findings else 0
 
 

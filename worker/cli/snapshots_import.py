@@ -5,11 +5,12 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.follow import print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm
 from worker.service.inputs import get_actor
+from worker.service.json.backups import BackupAnswer
 
 SnapshotFile = Annotated[
     Path,
@@ -69,16 +70,15 @@ def import_snapshot(
     from worker.service.backups.requests import prepare_backup
     from worker.service.backups.snapshot_import import import_file, parse_import_claims
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, {}, runbook="backup") as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(BackupAnswer, runbook="backup") as answer:
         wiring = cli.build_wiring()
         request = prepare_backup(wiring.settings, cluster, get_actor(actor_option), kind="import")
         claims = parse_import_claims(cluster_id=cluster_id, etcd_version=etcd_version, time_text=at)
         settings = wiring.settings.get_cluster(cluster)
         location = locate_file(str(file), settings)
         heading, store = f"IMPORT {file.name} into {cluster}", settings.backup.stores[0]
-        with open_local_progress(
-            output, heading=heading, titles=IMPORT_TITLES, place=store, is_verbose=cli.is_verbose
-        ) as progress:
-            result = import_file(wiring, request, location, claims, progress=progress, fields=fields)
-    return print_result(result, cli, output)
+        answer.operation = request.operation
+        with open_local_progress(cli, heading=heading, titles=IMPORT_TITLES, place=store) as progress:
+            result = import_file(wiring, request, location, claims, progress=progress)
+    return print_result(result, cli)

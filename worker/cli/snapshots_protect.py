@@ -4,12 +4,10 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ActorOption, OutputOption, SnapshotId, StoreName
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.service.inputs import get_actor
-from worker.service.json.backups import PROTECT_FIELDS
-from worker.service.json.values import success_json
 
 ProtectReasonOption = Annotated[
     str,
@@ -57,15 +55,12 @@ def unprotect(
 def mark_snapshot(
     ctx: typer.Context, snapshot: str, output: OutputForm, *, protects: bool, reason: str, store: str, actor: str
 ) -> int:
-    from worker.service.backups.protect import ProtectionChange, change_protection
+    from worker.service.backups.protect import ProtectionAnswer, ProtectionChange, change_protection
 
-    cli = get_cli_context(ctx)
-    with json_errors(cli, output, dict.fromkeys(PROTECT_FIELDS)) as fields:
+    cli = get_cli_context(ctx, output)
+    with cli.open_answer(ProtectionAnswer) as answer:
         change = ProtectionChange(snapshot=snapshot, store=store, protects=protects, actor=actor, reason=reason)
-        change_protection(cli.build_wiring(), change, fields=fields, warn=print_warning)
-    if output is OutputForm.JSON:
-        print_json(success_json(fields))
-    else:
-        state = "protected: retention does not remove it" if fields["protected"] else "no longer protected"
-        print_text(f"{fields['snapshot']} is {state}")
+        change_protection(cli.build_wiring(), change, answer=answer, warn=print_warning)
+    state = "protected: retention does not remove it" if answer.protected else "no longer protected"
+    cli.print_answer(answer, lambda: f"{answer.snapshot} is {state}")
     return 0

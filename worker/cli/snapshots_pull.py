@@ -6,13 +6,11 @@ from typing import Annotated
 import typer
 
 from quorate.errors import BadInput
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import OutputOption, SnapshotId, StoreName
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.backups import render_pulled_files, render_steps_by_hand
-from worker.service.json.backups import VERIFY_FIELDS
-from worker.service.json.values import moment_json, to_json_value
 
 FileArgument = Annotated[
     Path | None, typer.Argument(metavar="[FILE]", help="Write into this new file. Only its owner can read it.")
@@ -51,10 +49,11 @@ def pull(
     """
     from worker.cli.common.local_progress import open_local_progress
     from worker.service.backups.pull import plan_steps_by_hand, prepare_pull, pull_backup
+    from worker.service.backups.verify import CheckedSnapshot
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     snapshot_file, bundle_file = (path.absolute() if path else None for path in (to, bundle))
-    with json_errors(cli, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
+    with cli.open_answer(CheckedSnapshot) as answer:
         if not (to or bundle):
             raise BadInput("nothing to do: expected FILE, --bundle FILE or both")
         wiring = cli.build_wiring()
@@ -64,29 +63,21 @@ def pull(
             snapshot_file=snapshot_file,
             bundle_file=bundle_file,
             store=store,
-            fields=fields,
+            answer=answer,
             warn=print_warning,
             choice=read_moment_choice(at, revision),
         )
-        if request.moment:
-            fields["moment"] = moment_json(request.moment)
         heading = f"PULL {request.manifest.id}"
         with open_local_progress(
-            output,
-            heading=heading,
-            titles=request.step_titles,
-            place=request.store or "any store",
-            is_verbose=cli.is_verbose,
+            cli, heading=heading, titles=request.step_titles, place=request.store or "any store"
         ) as progress:
-            manifest = pull_backup(wiring, request, progress, fields)
+            manifest = pull_backup(wiring, request, progress, answer)
         if steps := snapshot_file and plan_steps_by_hand(wiring, manifest, snapshot_file):
-            fields["by_hand"] = to_json_value(steps)
-    if output is OutputForm.JSON:
-        print_json(fields)
-    else:
-        print_text(
-            render_pulled_files(manifest, request.moment, snapshot_file=snapshot_file, bundle_file=bundle_file)
-        )
-        if steps:
-            print_text(render_steps_by_hand(manifest.cluster, steps, cli.style))
+            answer.by_hand = steps
+    cli.print_answer(
+        answer,
+        lambda: render_pulled_files(manifest, request.moment, snapshot_file=snapshot_file, bundle_file=bundle_file),
+    )
+    if steps:
+        cli.show_text(lambda: render_steps_by_hand(manifest.cluster, steps, cli.style))
     return 0

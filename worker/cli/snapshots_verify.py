@@ -6,16 +6,15 @@ import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import ActorOption, OutputOption, StoreName, WaitTimeoutOption
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.backups import render_sound_snapshot
 from worker.service.inputs import get_actor, parse_duration_option
-from worker.service.json.backups import VERIFY_FIELDS
-from worker.service.json.values import moment_json
+from worker.service.json.backups import ProofAnswer, VerificationAnswer
 
 SnapshotOrCluster = Annotated[
     str,
@@ -80,11 +79,11 @@ def verify(
         raise BadInput("--all is for the backups of a cluster, and not for one moment")
     if accept and (restore or has_moment or "/" in snapshot):
         raise BadInput("--accept is for a whole cluster, and not with --restore, --at or --revision")
-    cli, actor = get_cli_context(ctx), get_actor(actor_option)
+    cli, actor = get_cli_context(ctx, output), get_actor(actor_option)
     if ("/" in snapshot or has_moment) and not restore:
-        return verify_in_this_process(cli, snapshot, actor, at=at, revision=revision, store=store, output=output)
+        return verify_in_this_process(cli, snapshot, actor, at=at, revision=revision, store=store)
     runbook, timeout_s = "prove" if restore else "verify", parse_duration_option(wait_timeout)
-    with json_errors(cli, output, {}, runbook=runbook) as fields:
+    with cli.open_answer(ProofAnswer if restore else VerificationAnswer, runbook=runbook):
         settings = cli.open_settings()
         request = (
             prepare_proof(
@@ -101,31 +100,20 @@ def verify(
                 settings, snapshot, actor, store=store, include_recent=everything, accepted=accept
             )
         )
-        result = OperationFollower(cli, output, timeout_s, fields).start_and_wait(settings, runbook, request)
-    return print_result(result, cli, output)
+        result = OperationFollower(cli, timeout_s).start_and_wait(settings, runbook, request)
+    return print_result(result, cli)
 
 
 def verify_in_this_process(
-    cli: CliContext,
-    snapshot: str,
-    actor: str,
-    *,
-    at: str | None,
-    revision: int | None,
-    store: str,
-    output: OutputForm,
+    cli: CliContext, snapshot: str, actor: str, *, at: str | None, revision: int | None, store: str
 ) -> int:
-    from worker.service.backups.verify import verify_moment, verify_snapshot
+    from worker.service.backups.verify import CheckedSnapshot, verify_moment, verify_snapshot
 
-    with json_errors(cli, output, dict.fromkeys(VERIFY_FIELDS)) as fields:
+    with cli.open_answer(CheckedSnapshot) as answer:
         wiring, moment = cli.build_wiring(), None
         if choice := read_moment_choice(at, revision):
-            manifest, moment = verify_moment(wiring, snapshot, choice, store=store, fields=fields, warn=print_warning)
-            fields["moment"] = moment_json(moment)
+            manifest, moment = verify_moment(wiring, snapshot, choice, store=store, answer=answer, warn=print_warning)
         else:
-            manifest = verify_snapshot(wiring, snapshot, actor, store=store, fields=fields, warn=print_warning)
-    if output is OutputForm.JSON:
-        print_json(fields)
-    else:
-        print_text(render_sound_snapshot(manifest, moment))
+            manifest = verify_snapshot(wiring, snapshot, actor, store=store, answer=answer, warn=print_warning)
+    cli.print_answer(answer, lambda: render_sound_snapshot(manifest, moment))
     return 0

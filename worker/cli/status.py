@@ -60,15 +60,15 @@ def status(
     with gc_disabled():
         from worker.service.health.fleet import parse_fleet_filter
 
-        cli = get_cli_context(ctx)
+        cli = get_cli_context(ctx, output)
         selection = parse_fleet_filter(
             name=name, states=states or (), environments=environments or (), labels=labels or ()
         )
         overview = load_overview(cli, selection, fresh=fresh or bool(cli.timeout_s))
-        if output is OutputForm.JSON:
-            from worker.service.json.overview import overview_json
+        if cli.is_json:
+            from worker.service.json.overview import build_status_answer
 
-            print_json(overview_json(overview, cli.format_advice))
+            print_json(build_status_answer(overview).to_json(cli.format_advice))
         else:
             from worker.cli.views.status import render_overview
 

@@ -3,26 +3,26 @@
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from quorate.advice import advise
 from quorate.errors import BadInput
 from worker.cli.common import completion
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.moment_options import MOMENT_PARAMETERS, AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName, StoreName, check_one_scope
-from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationRequest
-    from quorate.engine.plan import Plan
+    from quorate.engine.undeletion import Untouched
     from worker.service.backups.progress import Progress
+    from worker.service.json.undelete import UndeleteAnswer
     from worker.service.mistakes.undelete import PlannedUndelete
 
 ObjectsArgument = Annotated[
@@ -93,7 +93,7 @@ def undelete(
     """
     import asyncio
 
-    from quorate.engine.undeletion import UndeleteChoice
+    from quorate.engine.undeletion import UndeleteChoice, Untouched
     from quorate.runbooks.undelete import RUNBOOK
     from worker.cli.common.confirmation import ask_for_name, check_confirmation
     from worker.cli.common.dry_run import advise_real_command, end_dry_run
@@ -101,7 +101,7 @@ def undelete(
     from worker.cli.common.planned_command import check_requester, follow_planned_operation, print_refusal
     from worker.cli.common.sudo_consent import plan_with_consent
     from worker.cli.views.plan import render_plan
-    from worker.service.json.undelete import undelete_plan_json, undelete_source_json
+    from worker.service.json.undelete import UndeleteAnswer, build_undelete_plan
     from worker.service.mistakes.undelete import (
         build_undelete_request,
         find_deletion_scope,
@@ -110,8 +110,8 @@ def undelete(
     )
     from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
 
-    cli, output = get_cli_context(ctx), shared.output
-    with json_errors(cli, output, RUNBOOK.build_empty_result(), after_refusal=advise("page", "undelete")) as fields:
+    cli = get_cli_context(ctx, shared.output)
+    with cli.open_answer(UndeleteAnswer, runbook="undelete", after_refusal=advise("page", "undelete")) as answer:
         check_way_and_state(exact=exact, through_api=through_api, deletion=deletion, state=snapshot or at or revision)
         wiring, moment = cli.build_wiring(begins_operation=True), read_moment_choice(at, revision)
         if deletion and not (namespace or prefix or cluster_scoped):
@@ -136,35 +136,32 @@ def undelete(
             check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
 
         def make_plan(asked: OperationRequest) -> PlannedUndelete:
-            with open_planning_progress(cli, output, cluster, is_exact=is_exact) as progress:
+            with open_planning_progress(cli, cluster, is_exact=is_exact) as progress:
                 return plan_undelete(wiring, asked, moment, progress, store=store)
 
-        planned = plan_with_consent(cli, shared, request, fields, make_plan)
+        planned = plan_with_consent(cli, shared, request, make_plan)
         plan, undeletion = planned.plan, planned.plan.chosen.undeletion
         assert undeletion
-        fields.update(undelete_source_json(plan))
+        answer.add_source(plan)
         if plan.refusals:
-            return print_refusal(cli, output, fields, plan)
-        if output is OutputForm.TABLE:
-            print_text(render_plan(plan, cli.style))
+            return print_refusal(cli, answer, plan)
+        cli.show_text(lambda: render_plan(plan, cli.style))
         if undeletion.is_empty:
-            return print_unchanged(cli, output, fields, plan)
+            return print_unchanged(cli, answer, plan.untouched or Untouched())
         if shared.dry_run:
             source = list_source_options(planned)
             advice = advise_real_command(cli, *source, without=("snapshot", "deletion", *MOMENT_PARAMETERS))
-            return end_dry_run(cli, output, fields, undelete_plan_json(plan, cli.format_advice), advice=advice)
+            return end_dry_run(cli, answer, build_undelete_plan(plan), advice=advice)
         if not shared.confirm:
-            ask_for_name(RUNBOOK.question, cluster, fields)
+            ask_for_name(cli, RUNBOOK.question, cluster)
         with wiring.object_handover.offer_content(planned.request, planned.content):
             confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
-            result = follow_planned_operation(cli, wiring.settings, confirmed, shared, fields)
-    return print_result(result, cli, output)
+            result = follow_planned_operation(cli, wiring.settings, confirmed, shared)
+    return print_result(result, cli)
 
 
 @contextmanager
-def open_planning_progress(
-    cli: CliContext, output: OutputForm, cluster: str, *, is_exact: bool
-) -> Iterator[Progress]:
+def open_planning_progress(cli: CliContext, cluster: str, *, is_exact: bool) -> Iterator[Progress]:
     from worker.cli.common.interrupts import cleanup_on_interrupt
     from worker.cli.common.local_progress import open_local_progress
     from worker.cli.views.backups import REMOVING_NOTICE
@@ -174,12 +171,7 @@ def open_planning_progress(
     with (
         nullcontext() if is_exact else cleanup_on_interrupt(REMOVING_NOTICE),
         open_local_progress(
-            output,
-            heading=f"PLAN undelete {cluster}",
-            titles=titles,
-            place=place,
-            is_verbose=cli.is_verbose,
-            precedes_plan=True,
+            cli, heading=f"PLAN undelete {cluster}", titles=titles, place=place, precedes_plan=True
         ) as progress,
     ):
         yield progress
@@ -192,14 +184,14 @@ def check_way_and_state(*, exact: bool, through_api: bool, deletion: int | None,
         raise BadInput("--deletion chooses the state, so leave out --at, --revision and --snapshot")
 
 
-def print_unchanged(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
-    from worker.service.json.undelete import unchanged_json
+def print_unchanged(cli: CliContext, answer: UndeleteAnswer, untouched: Untouched) -> int:
+    from quorate.undelete.differences import advise_mending
 
-    result = unchanged_json(plan, cli.format_advice)
-    if output is OutputForm.JSON:
-        print_json(fields | result)
-    else:
-        print_text("\nThere is nothing to create, so nothing was changed.")
-        if result["lost"]:
-            print_text(format_next(result["next"]))
-    return FINDINGS if result["lost"] else 0
+    answer.add_untouched(untouched, cli.format_advice)
+    text = "\nThere is nothing to create, so nothing was changed."
+    if untouched.lost:
+        mending = cli.format_advice(advise_mending(untouched.lost))
+        answer.update(next=mending)
+        text += f"\n{format_next(mending)}"
+    cli.print_answer(answer, lambda: text)
+    return FINDINGS if untouched.lost else 0

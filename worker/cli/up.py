@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from quorate.advice import NO_ADVICE, advise
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.other_users import ask_about_other_users
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
@@ -45,8 +45,9 @@ def up(
     """
     from worker.runtime.daemon_status import get_log_path
     from worker.service.daemon.start import check_standby_possible, ensure_daemon
+    from worker.service.json.daemon import DaemonAnswer
 
-    cli = get_cli_context(ctx)
+    cli = get_cli_context(ctx, output)
     settings = cli.open_settings()
     if standby:
         check_standby_possible(settings)
@@ -56,12 +57,12 @@ def up(
 
         run_daemon(settings, standby=standby)
         return 0
-    with json_errors(cli, output, {"daemon": None, "log": str(get_log_path(settings))}):
+    with cli.open_answer(DaemonAnswer, log=get_log_path(settings)):
         summary = ensure_daemon(settings, standby=standby)
-    return print_running_daemon(cli, settings, output, summary)
+    return print_running_daemon(cli, settings, summary)
 
 
-def print_running_daemon(cli: CliContext, settings: Settings, output: OutputForm, summary: str) -> int:
+def print_running_daemon(cli: CliContext, settings: Settings, summary: str) -> int:
     """Print the daemon's state, its warnings and the results of first backups. Return the exit code."""
     from worker.cli.views.daemon import describe_first_backup, format_daemon_state
     from worker.key_checks import list_trust_warnings
@@ -69,18 +70,20 @@ def print_running_daemon(cli: CliContext, settings: Settings, output: OutputForm
     from worker.service.daemon.missing_backups import find_missing_backups
     from worker.service.daemon.start import wait_for_first_backups
     from worker.service.doctor.unattended import describe_reboot_gap
-    from worker.service.json.daemon import running_daemon_json
+    from worker.service.json.daemon import build_daemon_answer, build_first_backup_answers
 
     warnings = (
         *filter(None, (describe_reboot_gap(settings), describe_missing_console(settings))),
         *list_trust_warnings(settings),
     )
-    if output is OutputForm.JSON:
+    if cli.is_json:
         first_backups = wait_for_first_backups(settings, print_warning)
         missing = find_missing_backups(settings, cli.build_wiring, first_backups)
         warnings += tuple(missing.values())
         warnings += tuple(each.evidence for each in check_scheduled_clusters(cli, settings, first_backups))
-        print_json(running_daemon_json(read_daemon_state(settings, summary), warnings, first_backups))
+        answer = build_daemon_answer(read_daemon_state(settings, summary))
+        answer.warnings, answer.first_backups = warnings, build_first_backup_answers(first_backups)
+        print_json(answer.to_json())
         return FINDINGS if missing else 0
     print_text(format_daemon_state(read_daemon_state(settings, summary)))
     for warning in warnings:

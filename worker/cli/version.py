@@ -4,9 +4,17 @@ import json
 
 import typer
 
+from worker.cli.common.context import CliContext
 from worker.cli.common.options import OutputOption
-from worker.cli.common.output import OutputForm, print_json, print_text
-from worker.service.json.daemon import version_json
+from worker.cli.common.output import OutputForm
+from worker.service.json.answer import Answer
+
+
+class VersionAnswer(Answer, heading="quorate version"):
+    version: str
+    """The version of Quorate."""
+    commit: str | None
+    """The commit, if Quorate was installed from a git URL."""
 
 
 def version(output: OutputOption = OutputForm.TABLE) -> int:
@@ -19,10 +27,8 @@ def version(output: OutputOption = OutputForm.TABLE) -> int:
     distribution = metadata.distribution("quorate")
     origin = json.loads(distribution.read_text("direct_url.json") or "{}")
     commit = origin.get("vcs_info", {}).get("commit_id")
-    if output is OutputForm.JSON:
-        print_json(version_json(distribution.version, commit))
-    else:
-        print_text(f"quorate {distribution.version}" + (f" ({commit[:12]})" if commit else ""))
+    text = f"quorate {distribution.version}" + (f" ({commit[:12]})" if commit else "")
+    CliContext(output=output).print_answer(VersionAnswer(version=distribution.version, commit=commit), lambda: text)
     return 0
 
 

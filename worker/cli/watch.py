@@ -5,12 +5,12 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common.context import get_cli_context, json_errors
+from worker.cli.common.context import get_cli_context
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm, print_warning
 from worker.service.inputs import parse_duration_option
-from worker.service.json.open_operation import unknown_result_json
+from worker.service.json.results import ChangeAnswer
 
 WatchedOperation = Annotated[
     str,
@@ -35,13 +35,13 @@ def watch(
     from worker.service.operations.operations_list import find_latest_operation, read_final_result
     from worker.service.records.record_lookup import LATEST_OPERATION
 
-    cli = get_cli_context(ctx)
-    settings, fields = cli.open_settings(), unknown_result_json(operation or None)
-    with json_errors(cli, output, fields, runbook="restore"):
+    cli = get_cli_context(ctx, output)
+    settings = cli.open_settings()
+    with cli.open_answer(ChangeAnswer, runbook="restore", operation=operation or None) as answer:
         if operation in {"", LATEST_OPERATION}:
-            operation = fields["operation"] = asyncio.run(find_latest_operation(settings, print_warning))
+            operation = answer.operation = asyncio.run(find_latest_operation(settings, print_warning))
         result = asyncio.run(read_final_result(settings, operation))
         if result is None:
-            follower = OperationFollower(cli, output, parse_duration_option(wait_timeout), fields)
+            follower = OperationFollower(cli, parse_duration_option(wait_timeout))
             result = follower.follow_operation(settings, operation)
-    return print_result(result, cli, output)
+    return print_result(result, cli)

@@ -114,7 +114,10 @@ async def show_page(request: ConsoleRequest, page: Page, *, wants_json: bool) ->
         if not wants_json:
             response = await call_handler(request, page)
         elif page.json:
-            response = build_json_response(await page.json(request))
+            answer = await page.json(request)
+            response = build_json_response(
+                answer if isinstance(answer, str) else answer.to_json(request.format_advice)
+            )
         else:
             raise Missing("This page has no JSON.")
         return compress_body(response) if accepts_gzip else response

@@ -13,7 +13,7 @@ from temporalio.service import RPCError
 from quorate.advice import advise
 from quorate.errors import BadInput, Denied, Missing, QuorateError, StillRunning, Unreachable
 from worker.console.request import ConsoleRequest
-from worker.service.json.values import error_json
+from worker.service.json.answer import build_error_answer
 
 JSON_SUFFIX = ".json"
 STATUS_BY_ERROR = ((Missing, 404), (BadInput, 400), (Unreachable, 503), (StillRunning, 503))  # any other is 409
@@ -52,12 +52,12 @@ def build_error_response(http: Request, request: ConsoleRequest | None, cause: E
     status, error = classify_error(cause)
     is_viewer = bool(request and request.visitor and request.visitor.can_view)
     if http.scope["path"].endswith(JSON_SUFFIX):
-        fields = error_json(error, request.format_advice if request and is_viewer else str)
+        fields = build_error_answer(error).to_json(request.format_advice if request and is_viewer else str)
         response = build_json_response({"error": fields})
     elif request is None:
         response = PlainTextResponse(f"{error}\n")
     else:
-        fields = error_json(error, request.format_own_command if is_viewer else str)
+        fields = build_error_answer(error).to_json(request.format_own_command if is_viewer else str)
         title = TITLE_BY_STATUS.get(status, HTTPStatus(status).phrase)
         response = request.render("error.html", title=title, error=fields, status=status, back=find_way_back(request))
     response.status_code = status

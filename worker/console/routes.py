@@ -3,11 +3,11 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any
 
 from starlette.responses import Response
 
 from worker.console.request import ConsoleRequest
+from worker.service.json.answer import Answer
 
 Handler = Callable[[ConsoleRequest], Awaitable[Response]]
 
@@ -26,7 +26,7 @@ class Page:
 
     path: str
     handler: Handler
-    json: Callable[[ConsoleRequest], Awaitable[dict[str, Any] | str]] | None = None
+    json: Callable[[ConsoleRequest], Awaitable[Answer | str]] | None = None
     right: Right = Right.VIEW
 
 

@@ -2,20 +2,20 @@
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from activities.cluster.database_space import DatabaseSpace
 from activities.continuous.compaction_wait import wait_for_log
 from activities.engine.audited import AuditWriter
-from quorate.etcd.defragmentation import SpaceResult, require_sound_versions
+from quorate.etcd.defragmentation import DefragmentedMember, require_sound_versions
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.etcd.membership import order_leader_last
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
-from worker.service.json.values import to_json_value
+from worker.service.json.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.operations.plan_and_run import has_free_daemon
 from worker.service.records.record_lookup import record_outcome
 from worker.state.follower_states import read_follower_states
@@ -32,6 +32,34 @@ class DefragPlan:
     members: dict[str, EtcdStatus]
 
 
+class DefragAnswer(Answer, heading="quorate defrag"):
+    operation: str
+    cluster: str
+    outcome: str
+    """`defragmented`, or `planned` after `--dry-run`."""
+    revision: int
+    """The revision up to which the history was compacted."""
+    members: Sequence[DefragmentedMember]
+    """One object for each `member`, with the size of its database as `before_bytes` and `after_bytes`."""
+    disarmed: Sequence[str]
+    """The members whose alarm NOSPACE was disarmed."""
+    findings: Sequence[str]
+    """Sentences about members that did not answer or are still nearly full."""
+    plan: Mapping[str, Any] = ABSENT
+    """The members in the order of the work, each with `db_bytes` and `db_in_use_bytes`. The field appears only with
+    `--dry-run`."""
+    error: ErrorAnswer | None = None
+
+
+def defrag_plan_json(plan: DefragPlan) -> dict[str, Any]:
+    return {
+        "members": [
+            {"member": name, "db_bytes": status.db_bytes, "db_in_use_bytes": status.db_in_use_bytes}
+            for name, status in plan.members.items()
+        ]
+    }
+
+
 async def plan_defrag(wiring: Wiring, cluster: str, actor: str) -> DefragPlan:
     """Ask the members. Busy if an operation is in the way, Refusal if a change would be dangerous."""
     wiring.settings.get_cluster(cluster).require_own_addresses(cluster, "defrag")
@@ -43,15 +71,13 @@ async def plan_defrag(wiring: Wiring, cluster: str, actor: str) -> DefragPlan:
     return DefragPlan(cluster, ticket, {name: statuses[name] for name in order_leader_last(statuses)})
 
 
-def run_defrag(
-    wiring: Wiring, plan: DefragPlan, *, fields: dict[str, Any], report: Callable[[str], None]
-) -> SpaceResult:
-    """Compact and defragment. `report` receives a line for each action; `fields` are filled in and recorded."""
-    fields.update(operation=plan.ticket.operation, cluster=plan.cluster)
-    with record_outcome(wiring, plan.ticket.operation, DEFRAGMENTED, fields):
+def run_defrag(wiring: Wiring, plan: DefragPlan, answer: DefragAnswer, report: Callable[[str], None]) -> None:
+    """Compact and defragment. `report` receives a line for each action; the answer is filled in and recorded."""
+    answer.operation, answer.cluster = plan.ticket.operation, plan.cluster
+    with record_outcome(wiring, plan.ticket.operation, DEFRAGMENTED, answer):
         result = build_database_space(wiring, plan.cluster, plan.ticket).make(report)
-        fields.update(to_json_value(result), outcome=DEFRAGMENTED)
-    return result
+        answer.outcome, answer.revision, answer.members = DEFRAGMENTED, result.revision, result.members
+        answer.disarmed, answer.findings = result.disarmed, result.findings
 
 
 def build_database_space(wiring: Wiring, cluster: str, ticket: Ticket) -> DatabaseSpace:

@@ -1,8 +1,8 @@
 """Compare the pinned SSH host keys with those that the machines show, and pin a changed one."""
 
 import re
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from typing import Any
 
 from activities.cluster.host_key_trust import HostKeyComparison, PinnedHostKeys
@@ -13,20 +13,53 @@ from quorate.sandbox.etcd_server import build_sandbox_node
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
-from worker.service.json.host_keys import pinned_key_json
+from worker.service.json.answer import Answer
 from worker.service.records.record_lookup import record_outcome
 
 MACHINES_AT_ONCE = 16
 FINGERPRINT = re.compile(r"SHA256:[A-Za-z0-9+/]{43}")
 
 
-@dataclass(frozen=True, slots=True)
-class TrustResult:
-    """The key that is pinned for a machine now, and the operation under which a change is recorded."""
+class ComparedHost(Answer):
+    cluster: str
+    node: str
+    host: str
+    port: int
+    """Its port for SSH."""
+    known_hosts: str
+    equal: bool
+    """True if this machine shows a pinned key."""
+    said: str | None
+    """Why the keys could not be compared, for example because the machine does not answer."""
+    keys: Sequence[Mapping[str, Any]]
+    """One object for each `type` of key. It has the `pinned` fingerprints, the fingerprint that is `shown` now, and
+    the result of the comparison as `standing`."""
 
-    node: Node
-    pin: PinnedHostKeys
-    operation: str
+
+class HostList(Answer, heading="quorate hosts ls"):
+    equal: bool
+    """True if every machine shows the key that is pinned for it."""
+    hosts: Sequence[ComparedHost]
+    """One object for each node and jump host."""
+
+
+class TrustedKey(Answer, heading="quorate hosts trust"):
+    operation: str | None
+    """The id under which the change is recorded. It is null if nothing has changed."""
+    cluster: str
+    node: str
+    host: str
+    type: str
+    """The type of the key that is pinned now."""
+    fingerprint: str
+    """The fingerprint of that key."""
+    was: Sequence[str]
+    """The fingerprints that were pinned before."""
+    changed: bool
+    """False if this key was pinned already."""
+    known_hosts: str
+    kept: str | None
+    """The path of a copy of the old file."""
 
 
 def compare_host_keys(wiring: Wiring, cluster: str = "") -> list[HostKeyComparison]:
@@ -34,6 +67,26 @@ def compare_host_keys(wiring: Wiring, cluster: str = "") -> list[HostKeyComparis
     machines = list_ssh_machines(wiring.settings, cluster)
     with ThreadPoolExecutor(MACHINES_AT_ONCE) as pool:
         return list(pool.map(wiring.host_key_trust.compare, machines))
+
+
+def build_host_list(comparisons: list[HostKeyComparison]) -> HostList:
+    hosts = [
+        ComparedHost(
+            cluster=each.node.cluster,
+            node=format_node_name(each.node),
+            host=each.node.host,
+            port=each.node.ssh.port,
+            known_hosts=each.node.ssh.known_hosts,
+            equal=each.equal,
+            said=each.error or None,
+            keys=[
+                {"type": row.type, "pinned": row.pinned, "shown": row.shown or None, "standing": row.standing}
+                for row in each.rows
+            ],
+        )
+        for each in comparisons
+    ]
+    return HostList(equal=all(each.equal for each in hosts), hosts=hosts)
 
 
 def advise_trust(comparisons: list[HostKeyComparison]) -> list[Advice]:
@@ -60,14 +113,25 @@ def parse_fingerprint(text: str) -> str:
 
 
 def trust_host_key(
-    wiring: Wiring, node: Node, *, fingerprint: str, actor: str, reason: str, fields: dict[str, Any]
-) -> TrustResult:
-    """Pin the key that a machine shows, if it has this fingerprint. `fields` are filled in and recorded."""
+    wiring: Wiring, node: Node, *, fingerprint: str, actor: str, reason: str, answer: TrustedKey
+) -> PinnedHostKeys:
+    """Pin the key that a machine shows, if it has this fingerprint. The answer is filled in and recorded."""
     ticket = Ticket(make_operation_id("hosts-trust"), 1, 1, "trust", actor)
-    with record_outcome(wiring, ticket.operation, "trusted", fields):
+    with record_outcome(wiring, ticket.operation, "trusted", answer):
         pin = wiring.host_key_trust.pin(node, fingerprint, ticket, reason)
-        fields.update(pinned_key_json(node, pin, ticket.operation))
-    return TrustResult(node, pin, ticket.operation)
+        answer.update(
+            operation=ticket.operation if pin.changed else None,
+            cluster=node.cluster,
+            node=format_node_name(node),
+            host=node.host,
+            type=pin.key.type,
+            fingerprint=pin.key.fingerprint,
+            was=[each.fingerprint for each in pin.was],
+            changed=pin.changed,
+            known_hosts=node.ssh.known_hosts,
+            kept=pin.kept or None,
+        )
+    return pin
 
 
 def list_ssh_machines(settings: Settings, cluster: str) -> tuple[Node, ...]:
@@ -101,6 +165,10 @@ def find_machine(settings: Settings, name: str, cluster: str = "") -> Node:
 def list_node_names(node: Node) -> set[str]:
     """List the names that select a machine."""
     return {node.name, node.host, node.address, format_unique_name(node)}
+
+
+def format_node_name(node: Node) -> str:
+    return "jump host" if node.name.startswith(JUMP_HOST_PREFIX) else node.name
 
 
 def format_unique_name(node: Node) -> str:

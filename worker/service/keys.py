@@ -1,10 +1,8 @@
 """The keys that decrypt backups: list the recipients, test an identity, create a key."""
 
 from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 from activities.durable_files import create_file
 from activities.streams.checksums import drain_stream
@@ -17,43 +15,59 @@ from quorate.ports import Cipher
 from worker.key_checks import SAMPLE, can_decrypt_sample
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import find_snapshot, list_counting_backups, read_backup_index
+from worker.service.json.answer import NOT_IN_JSON, Answer, ErrorAnswer
 from worker.service.setup.keys import AgeKey
 
 
-@dataclass(frozen=True, slots=True)
-class Recipient:
-    """One recipient in the inventory."""
+class Recipient(Answer):
+    recipient: str
+    """The public key for which backups are encrypted."""
+    opened_by: Sequence[str]
+    """The identities on this machine that decrypt for this recipient."""
+    newest_backup: bool
+    """True if the newest backup is encrypted for it."""
+    error: str | None = None
+    """Why this recipient could not be tested."""
 
-    public_key: str
-    identities: tuple[str, ...]  # references to the keys on this machine that decrypt for it
-    has_newest_backup: bool  # the newest backup is encrypted for it
-    error: str = ""  # why it is unusable
 
-
-@dataclass(frozen=True, slots=True)
-class KeyList:
-    """The recipients and the identities of a cluster. `advice` supplies a missing key, and is empty if none is."""
-
+class KeyList(Answer, heading="quorate keys ls"):
     cluster: str
-    recipients: tuple[Recipient, ...]
-    identities: tuple[str, ...]
-    newest_backup: str  # its id; "" if there is none
-    former_recipients: dict[str, int]  # with the number of backups that no present recipient can decrypt
-    advice: Advice
+    recipients: Sequence[Recipient]
+    """One object for each recipient of the inventory."""
+    identities: Sequence[str]
+    """The references to the private keys that the inventory names."""
+    newest: str | None
+    """The id of the newest backup."""
+    still_for: Mapping[str, int]
+    """The number of backups that no present recipient can decrypt, for each of their former recipients."""
+    error: ErrorAnswer | None = None
+    advice: Advice = NOT_IN_JSON  # it supplies a missing key, and is empty if none is missing
 
 
-@dataclass(frozen=True, slots=True)
-class NewKey:
-    """A key that was written into `file`, and the ids of the backups that still need the old keys."""
+class KeyTest(Answer, heading="quorate keys test"):
+    cluster: str
+    snapshot: str
+    """The backup with which it was tested."""
+    ok: bool
+    """True if the key decrypts the backup and the result is undamaged."""
+    size_bytes: int
+    sha256: str
+    identity: str
+    """The key that was tested."""
+    error: ErrorAnswer | None = None
 
+
+class NewKey(Answer, heading="quorate keys new, rotate"):
     cluster: str
     recipient: str
+    """The public key to write into the inventory."""
     file: Path
-    encrypted_backups: tuple[str, ...]
-
-    @property
-    def advice(self) -> Advice:
-        return advise("backup", self.cluster)
+    """The file that holds the new private key."""
+    needed_for: Sequence[str]
+    """The ids of the backups that only the old keys decrypt."""
+    next: Advice
+    """The command to run after you have edited the inventory."""
+    error: ErrorAnswer | None = None
 
 
 def list_keys(wiring: Wiring, cluster: str) -> KeyList:
@@ -62,12 +76,18 @@ def list_keys(wiring: Wiring, cluster: str) -> KeyList:
     newest = backups[-1] if backups else None
     recipients = tuple(check_recipient(wiring.cipher, each, policy, newest) for each in policy.recipients)
     advice = NO_ADVICE
-    if not any(each.identities for each in recipients):
+    if not any(each.opened_by for each in recipients):
         advice = advise("keys new", cluster, "--to", str(wiring.settings.path.with_name(f"{cluster}-age.key")))
-    elif newest and not all(each.has_newest_backup for each in recipients):
+    elif newest and not all(each.newest_backup for each in recipients):
         advice = advise("backup", cluster, comment="some recipients cannot decrypt the newest one")
-    former_recipients = count_former_recipients(list_stored_backups(wiring, cluster), policy)
-    return KeyList(cluster, recipients, policy.identities, newest.id if newest else "", former_recipients, advice)
+    return KeyList(
+        cluster=cluster,
+        recipients=recipients,
+        identities=policy.identities,
+        newest=newest.id if newest else None,
+        still_for=count_former_recipients(list_stored_backups(wiring, cluster), policy),
+        advice=advice,
+    )
 
 
 def check_recipient(cipher: Cipher, public_key: str, policy: Backup, newest: Manifest | None) -> Recipient:
@@ -76,9 +96,9 @@ def check_recipient(cipher: Cipher, public_key: str, policy: Backup, newest: Man
     try:
         ciphertext = b"".join(cipher.encrypted((SAMPLE,), (public_key,)))
     except QuorateError as error:
-        return Recipient(public_key, (), has_newest_backup, str(error))
+        return Recipient(recipient=public_key, opened_by=(), newest_backup=has_newest_backup, error=str(error))
     identities = tuple(each for each in policy.identities if can_decrypt_sample(cipher, ciphertext, each))
-    return Recipient(public_key, identities, has_newest_backup)
+    return Recipient(recipient=public_key, opened_by=identities, newest_backup=has_newest_backup)
 
 
 def count_former_recipients(backups: list[Manifest], policy: Backup) -> dict[str, int]:
@@ -91,24 +111,22 @@ def count_former_recipients(backups: list[Manifest], policy: Backup) -> dict[str
 
 
 def decrypt_newest_backup(
-    wiring: Wiring, cluster: str, key_file: Path, *, store: str, fields: dict[str, Any], warn: Callable[[str], None]
-) -> Manifest:
-    """Test a key: fetch, decrypt and compare the newest backup. `fields` of the JSON are filled in on the way."""
+    wiring: Wiring, cluster: str, key_file: Path, *, store: str, answer: KeyTest, warn: Callable[[str], None]
+) -> None:
+    """Test a key: fetch, decrypt and compare the newest backup."""
     identity = f"file:{key_file.absolute()}"
     newest = find_snapshot(wiring, f"{cluster}/latest", store, warn=warn)
-    fields.update(cluster=cluster, snapshot=newest.id, ok=False, identity=identity)
+    answer.update(cluster=cluster, snapshot=newest.id, ok=False, identity=identity)
     if not newest.encryption:
         raise BadInput(f"{newest.id} is not encrypted, so it needs no key", next=advise("keys ls", cluster))
     object_store = wiring.choose_stores(store).at(wiring.settings.get_store(cluster, store))
     drain_stream(read_snapshot(object_store, wiring.cipher, newest, (identity,)))
-    fields.update(ok=True, size_bytes=newest.size_bytes, sha256=newest.sha256)
-    return newest
+    answer.update(ok=True, size_bytes=newest.size_bytes, sha256=newest.sha256)
 
 
 def list_stored_backups(wiring: Wiring, cluster: str) -> list[Manifest]:
     """List the backups that need their key. A person can also restore one that is suspect or not trusted."""
-    index = read_backup_index(wiring, cluster, "")
-    return list(index.sound())
+    return list(read_backup_index(wiring, cluster, "").sound())
 
 
 def create_key(wiring: Wiring, cluster: str, file: Path) -> NewKey:
@@ -117,7 +135,13 @@ def create_key(wiring: Wiring, cluster: str, file: Path) -> NewKey:
     pair = wiring.cipher.pair()
     key = AgeKey(file, (pair.recipient,), pair.identity, is_new=True)
     write_key_file(file.absolute(), key.format_file(wiring.read_own_key()).decode())
-    return NewKey(cluster, pair.recipient, file.absolute(), encrypted_backups)
+    return NewKey(
+        cluster=cluster,
+        recipient=pair.recipient,
+        file=file.absolute(),
+        needed_for=encrypted_backups,
+        next=advise("backup", cluster),
+    )
 
 
 def write_key_file(path: Path, text: str) -> None:

@@ -1,6 +1,6 @@
 """Plan and run a preflight: measure disks and network from this process, without a daemon."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from activities.cluster.speed_survey import SpeedSurvey
@@ -13,13 +13,48 @@ from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, add_machin
 from quorate.rolling.speed_limits import SpeedFigure
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
-from worker.service.json.preflight import MEASURED, measurement_json
+from worker.service.json.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.operations.plans import describe_gates
 from worker.service.records.record_lookup import record_outcome
 from worker.service.requester import check_gates
 
 KIND = "preflight"
+MEASURED = "measured"
 DURATION_MAX_S = 600
+
+
+class SpeedAnswer(Answer):
+    node: str
+    """The node that was measured."""
+    what: str
+    """One of `wal-sync`, `commit`, `round-trip` or `write`."""
+    source: str
+    """The program that has written, or the other node of a round trip."""
+    p99_s: float | None
+    """The 99th percentile of the measured times."""
+    samples: int
+    """The number of measured times."""
+    verdict: str
+    """One of `good`, `slow`, `unfit` or `unknown`."""
+    advice: str
+    """What to do if the figure is not good."""
+
+
+class PreflightAnswer(Answer, heading="quorate preflight"):
+    operation: str
+    cluster: str
+    outcome: str
+    """`measured`, or `planned` after `--dry-run`."""
+    reason: str
+    """The reason that you gave for an override."""
+    figures: Sequence[SpeedAnswer]
+    """One object for each measurement."""
+    findings: Sequence[str]
+    """Each piece of advice once, with the nodes that it concerns."""
+    plan: Mapping[str, Any] = ABSENT
+    """The `duration_s` of the measurement, and its `actions` as sentences. The field appears only with
+    `--dry-run`."""
+    error: ErrorAnswer | None = None
 
 
 def check_overrides(overrides: Sequence[str], reason: str) -> None:
@@ -52,15 +87,15 @@ def plan_preflight(
 
 
 def run_preflight(
-    wiring: Wiring, plan: PreflightPlan, fields: dict[str, Any], *, actor: str, reason: str = ""
-) -> tuple[SpeedFigure, ...]:
-    """Measure, and record the outcome. `fields` gets the JSON fields as they become known, also before an error."""
+    wiring: Wiring, plan: PreflightPlan, answer: PreflightAnswer, *, actor: str, reason: str = ""
+) -> None:
+    """Measure. The answer is filled in and recorded."""
     ticket = Ticket(make_operation_id(KIND), 1, 1, KIND, actor)
-    fields.update(operation=ticket.operation, cluster=plan.cluster, reason=reason)
-    with record_outcome(wiring, ticket.operation, MEASURED, fields):
+    answer.operation, answer.cluster, answer.reason = ticket.operation, plan.cluster, reason
+    with record_outcome(wiring, ticket.operation, MEASURED, answer):
         figures = SpeedSurvey(plan, wiring.services, wiring.etcd_metrics, wiring.hosts, ticket).measure()
-        fields.update(measurement_json(figures, list_speed_findings(figures)))
-    return figures
+        answer.figures = [SpeedAnswer.build_from(each) for each in figures]
+        answer.outcome, answer.findings = MEASURED, list_speed_findings(figures)
 
 
 def list_speed_findings(figures: Sequence[SpeedFigure]) -> list[str]:

@@ -1,7 +1,6 @@
 """Let a person confirm a change with the name of the cluster."""
 
 import sys
-from typing import Any
 
 from quorate.errors import BadInput, Detached, NotApproved
 from worker.cli.common.context import CliContext
@@ -19,11 +18,11 @@ def check_confirmation(cli: CliContext, verb: str, cluster: str, confirm: str) -
         )
 
 
-def ask_for_name(question: str, cluster: str, fields: dict[str, Any]) -> None:
+def ask_for_name(cli: CliContext, question: str, cluster: str) -> None:
     """Ask for the cluster's name. NotApproved for any other answer."""
     answer = ask_question(f"\n{question} {cluster}? Type its name to confirm: ")
     if answer != cluster:
-        fields["outcome"] = "refused"
+        cli.draft.update(outcome="refused")
         raise NotApproved(f"{answer!r} is not {cluster!r}; nothing was started")
 
 

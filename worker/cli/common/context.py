@@ -1,7 +1,7 @@
-"""The context of a command: the root options, the selected inventory, and the command that was typed."""
+"""The context of a command: the root options, the selected inventory, the typed command, and its answer."""
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -13,10 +13,10 @@ from quorate.advice import NO_ADVICE, Advice
 from quorate.errors import QuorateError, Refusal
 from worker.cli.common.command_line import rebuild_command_line
 from worker.cli.common.moment_options import MOMENT_PARAMETERS, find_offered_revision
-from worker.cli.common.output import OutputForm, get_colours, print_json, print_warning
+from worker.cli.common.output import OutputForm, get_colours, print_json, print_text, print_warning
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.terminal import get_columns
-from worker.service.json.values import error_json
+from worker.service.json.answer import Answer, build_error_answer, convert_field
 from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings
 
@@ -41,6 +41,45 @@ class CliContext:
     settings: Settings | None = None  # once the command has read them
     is_inventory_valid: bool = False  # although it is not read yet; advice reads it if that is needed
     store_probes: dict[str, tuple[Store, StoreProbe]] = field(default_factory=dict)  # shared by its wirings
+    output: OutputForm = OutputForm.TABLE
+    draft: Answer = field(default_factory=Answer)  # of `open_answer`
+
+    @property
+    def is_json(self) -> bool:
+        return self.output is OutputForm.JSON
+
+    @contextmanager
+    def open_answer[T: Answer](
+        self, kind: type[T], /, *, after_refusal: Advice = NO_ADVICE, **known: Any
+    ) -> Iterator[T]:
+        """Yield the empty answer, which the command may fill in. After an error, scripts get it with that error.
+
+        `after_refusal` is the next command of a refusal that names none.
+        """
+        self.draft = draft = kind.build_empty(**known)
+        try:
+            yield draft
+        except QuorateError as error:
+            if isinstance(error, Refusal) and not error.advice:
+                error.advice = after_refusal
+            if self.is_json:
+                draft.update(error=build_error_answer(error))
+                print_json(draft.to_json(self.format_advice))
+                raise typer.Exit(error.exit_code) from error
+            raise
+
+    def print_answer(
+        self, answer: Answer | Callable[[], Answer | dict[str, Any]], render: Callable[[], str | None]
+    ) -> None:
+        """Print the answer for scripts, or else its text. A function builds the answer only if it is printed."""
+        if self.is_json:
+            print_json(convert_field(answer if isinstance(answer, Answer) else answer(), self.format_advice))
+        self.show_text(render)
+
+    def show_text(self, render: Callable[[], str | None]) -> None:
+        """Print a text that only people get, if there is one."""
+        if not self.is_json and (text := render()) is not None:
+            print_text(text)
 
     def open_settings(self) -> Settings:
         """The settings, for commands that use the state directory. Denied if another account owns it."""
@@ -116,36 +155,8 @@ def keep_store(advice: Advice, store: str) -> Advice:
     return advice.with_arguments("--store", store) if reads_store and "--store" not in advice.arguments else advice
 
 
-def get_cli_context(ctx: typer.Context) -> CliContext:
+def get_cli_context(ctx: typer.Context, output: OutputForm | None = None) -> CliContext:
     cli = ctx.find_object(CliContext)
     assert cli is not None, "the root command sets it"
-    cli.context = ctx
+    cli.context, cli.output = ctx, output or cli.output
     return cli
-
-
-@contextmanager
-def json_errors(
-    cli: CliContext,
-    output: OutputForm,
-    fields: dict[str, Any],
-    *,
-    runbook: str = "",
-    after_refusal: Advice = NO_ADVICE,
-) -> Iterator[dict[str, Any]]:
-    """Print all promised JSON fields even after an error. The command fills in `fields` as it goes.
-
-    Those of `runbook` are added when they are printed: loading it earlier would delay the start of the operation.
-    `after_refusal` is the next command of a refusal that names none.
-    """
-    try:
-        yield fields
-    except QuorateError as error:
-        if isinstance(error, Refusal) and not error.advice:
-            error.advice = after_refusal
-        if output is OutputForm.JSON:
-            from quorate.runbooks import get_runbook
-
-            promised = get_runbook(runbook).build_empty_result() if runbook else {}
-            print_json({**promised, **fields, "error": error_json(error, cli.format_advice)})
-            raise typer.Exit(error.exit_code) from error
-        raise

@@ -7,9 +7,8 @@ import typer
 
 from quorate.advice import NO_ADVICE, Advice
 from worker.cli.common.context import CliContext
-from worker.cli.common.output import OutputForm, print_json, print_text
 from worker.cli.views.terminal import format_next
-from worker.service.json.values import dry_run_json
+from worker.service.json.answer import Answer
 
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the plan and stop. Nothing is changed, and no question is asked.")
@@ -21,13 +20,9 @@ def advise_real_command(cli: CliContext, *add: str, without: Collection[str] = (
     return cli.rebuild_command(*add, without=("dry_run", "output", *without))
 
 
-def end_dry_run(
-    cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: dict[str, Any], *, advice: Advice = NO_ADVICE
-) -> int:
+def end_dry_run(cli: CliContext, answer: Answer, plan: Answer | dict[str, Any], *, advice: Advice = NO_ADVICE) -> int:
     """End a dry run whose plan no gate refuses. For people, the command has printed the plan already."""
     next_line = cli.format_advice(advice or advise_real_command(cli))
-    if output is OutputForm.JSON:
-        print_json(dry_run_json(fields, plan, next_line))
-    else:
-        print_text(f"\nThis was a dry run: nothing was changed.\n{format_next(next_line)}")
+    answer.update(outcome="planned", plan=plan, next=next_line, error=None)
+    cli.print_answer(answer, lambda: f"\nThis was a dry run: nothing was changed.\n{format_next(next_line)}")
     return 0

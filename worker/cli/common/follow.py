@@ -10,7 +10,7 @@ from quorate.advice import advise, decode_advice
 from quorate.errors import Detached, Held, StillRunning
 from worker.cli.common.context import CliContext
 from worker.cli.common.diagnosed_advice import replace_inspection
-from worker.cli.common.output import OutputForm, can_redraw, print_json, print_text, print_warning
+from worker.cli.common.output import can_redraw, print_json, print_text, print_warning
 from worker.cli.common.status_line import STATUS_LINE
 from worker.cli.views.facts import wrap_beside
 from worker.cli.views.format import ViewStyle
@@ -20,7 +20,7 @@ from worker.cli.views.phase_lines import format_running_line
 from worker.cli.views.results import get_next_repair, render_result
 from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
 from worker.cli.views.terminal import format_error_lines, format_next, prepare_for_terminal
-from worker.service.json.open_operation import held_json, steps_json
+from worker.service.json.open_operation import build_step_answers
 from worker.service.json.results import result_json
 from worker.service.operations.open_operation import list_slow_steps
 from worker.service.operations.waiting import Waiting, follow_operation, run_operation
@@ -49,14 +49,13 @@ class LineDisplay:
     """
 
     cli: CliContext
-    output: OutputForm
     printed_lines: set[str] = field(default_factory=set)
     long_steps: LongSteps = field(default_factory=LongSteps)
     progress: OperationProgress | None = None  # the last one shown
     rates: ByteRates = field(default_factory=ByteRates)
 
     def show_status(self, status: OperationStatus) -> None:
-        if self.output is OutputForm.JSON:
+        if self.cli.is_json:
             self.print_new_lines(
                 (status.note, *format_notes(status, self.cli.format_advice, self.cli.console_url)), print_warning
             )
@@ -159,12 +158,10 @@ class TreeDisplay:
 
 @dataclass(slots=True)
 class OperationFollower:
-    """How one command waits for an operation. `fields` of its JSON output are filled in as they become known."""
+    """How one command waits for an operation. Its answer gets the fields as they become known."""
 
     cli: CliContext
-    output: OutputForm
     timeout_s: float
-    fields: dict[str, Any]
 
     def start_and_wait(self, settings: Settings, kind: str, request: Any) -> RunbookResult:
         """Start an operation, then wait for its end."""
@@ -178,7 +175,6 @@ class OperationFollower:
 
     def run_waiting_service[T](self, operation: str, service: Callable[[Waiting], Coroutine[Any, Any, T]]) -> T:
         """Run a service that waits for the operation. After Ctrl-C, Detached says how to follow it again."""
-        is_script = self.output is OutputForm.JSON
         display, last_status = self.choose_display(), None
 
         def show_status(status: OperationStatus) -> None:
@@ -188,7 +184,7 @@ class OperationFollower:
 
         waiting = Waiting(
             self.timeout_s,
-            poll_s=SCRIPT_POLL_S if is_script else DISPLAY_POLL_S,
+            poll_s=SCRIPT_POLL_S if self.cli.is_json else DISPLAY_POLL_S,
             on_start=self.report_start,
             on_status=show_status,
             on_end=display.close,
@@ -200,29 +196,29 @@ class OperationFollower:
             raise Detached(f"detached; {operation} continues", next=advise("watch", operation)) from None
         except (Held, StillRunning) as error:
             if last_status:
-                self.fields |= (
-                    held_json(last_status) if isinstance(error, Held) else {"steps": steps_json(last_status)}
-                )
+                self.cli.draft.update(steps=build_step_answers(last_status))
+                if isinstance(error, Held):
+                    self.cli.draft.update(outcome="held", where=last_status.hold.where if last_status.hold else ())
             raise
 
     def choose_display(self) -> LineDisplay | TreeDisplay:
-        if self.output is OutputForm.JSON or not can_redraw():
-            return LineDisplay(self.cli, self.output)
-        return TreeDisplay(self.cli.style) if self.cli.is_verbose else PhaseDisplay(self.cli, self.output)
+        if self.cli.is_json or not can_redraw():
+            return LineDisplay(self.cli)
+        return TreeDisplay(self.cli.style) if self.cli.is_verbose else PhaseDisplay(self.cli)
 
     def report_start(self, run: OperationRun) -> None:
-        self.fields["operation"] = run.operation
-        if self.output is OutputForm.TABLE:
+        self.cli.draft.update(operation=run.operation)
+        if not self.cli.is_json:
             watch = f"; to follow it again: {self.cli.format_advice(advise('watch', run.operation))}"
             print_text(f"{run.operation} was sent to the daemon{watch if self.cli.is_verbose else '.'}")
             if self.cli.console_url:
                 print_text(f"in the console: {self.cli.console_url}/operations/{run.operation}")
 
 
-def print_result(result: RunbookResult, cli: CliContext, output: OutputForm) -> int:
+def print_result(result: RunbookResult, cli: CliContext) -> int:
     """Print the result, and return the exit code."""
     data = result_json(result, cli.format_advice)
-    if output is OutputForm.JSON:
+    if cli.is_json:
         print_json(data)
     else:
         print_text(render_result(result, cli.style))

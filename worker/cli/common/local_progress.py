@@ -8,7 +8,8 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self
 
 from quorate.engine.operation import OperationProgress, StepRecord
-from worker.cli.common.output import OutputForm, can_redraw, get_colours, print_text, print_warning
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import can_redraw, get_colours, print_text, print_warning
 from worker.cli.common.status_line import STATUS_LINE
 from worker.cli.views.format import TextColours
 from worker.cli.views.long_steps import LongSteps
@@ -183,23 +184,22 @@ class TreeProgress(LocalProgress):
 
 @contextmanager
 def open_local_progress(
-    output: OutputForm,
+    cli: CliContext,
     *,
     heading: str,
     titles: Mapping[str, str],
     place: str,
-    is_verbose: bool = False,
     precedes_plan: bool = False,
 ) -> Iterator[LocalProgress]:
     """Choose the display as an operation does: none for JSON, and else lines, or on a verbose terminal the tree.
 
     Steps that precede a plan leave no line when they are done, so that the plan fits on the screen.
     """
-    if output is OutputForm.JSON:
+    if cli.is_json:
         yield LocalProgress(heading, titles, place)
-    elif not (can_redraw() and is_verbose):
+    elif not (can_redraw() and cli.is_verbose):
         display = StatusProgress if can_redraw() else LineProgress
-        shows_done_steps = is_verbose or not precedes_plan
+        shows_done_steps = cli.is_verbose or not precedes_plan
         with display(heading, titles, place, shows_done_steps=shows_done_steps).watch_long_steps() as lines:
             yield lines
     else:

@@ -1,21 +1,26 @@
-"""The options of commands that change nodes, and the decorator that gives them to a command."""
+"""The options of commands that change nodes, and the decorators that give them to a command."""
 
 import functools
 import inspect
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from quorate.errors import BadInput
 from worker.cli.common import completion
 from worker.cli.common.command_line import is_given
+from worker.cli.common.context import CliContext
 from worker.cli.common.dry_run import DryRunOption
 from worker.cli.common.follow import HOUR
+from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.options import ActorOption, OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm
 from worker.service.requester import Requester
+
+if TYPE_CHECKING:
+    from quorate.engine.options import RestoreOptions
 
 Command = Callable[..., int]
 BREAK_GLASS_PARAMETERS = ("break_glass", "incident")
@@ -203,24 +208,84 @@ def add_shared_options(
     fields = [each for each in inspect.signature(SharedOptions).parameters.values() if each.name not in without]
 
     def decorate(command: Command) -> Command:
-        signature = inspect.signature(command)
-        own = {name: each for name, each in signature.parameters.items() if name != "shared"}
+        own = {name: each for name, each in inspect.signature(command).parameters.items() if name != "shared"}
         last: list[inspect.Parameter] = []
         for field in fields:
             last += [field.replace(kind=field.KEYWORD_ONLY), *map(own.pop, (after or {}).get(field.name, ()))]
-        parameters = [*own.values(), *last]
-
-        @functools.wraps(command)
-        def run_command(**values: Any) -> int:
-            shared = SharedOptions(**{field.name: values.pop(field.name) for field in fields})
-            return command(shared=shared, **values)
-
-        run_command.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
-        run_command.__annotations__ = {each.name: each.annotation for each in parameters}
-        return run_command
+        return group_parameters(command, [*own.values(), *last], "shared", SharedOptions)
 
     return decorate
 
 
 def is_source_named(ctx: typer.Context) -> bool:
     return any(is_given(ctx, name) for name in SOURCE_PARAMETERS)
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreFlags:
+    """The options that `restore` and `plan restore` share, in the order of their help screens."""
+
+    snapshot: SnapshotOrFileOption = "latest"
+    at: AtOption = None
+    revision: RevisionOption = None
+    from_member: FromMemberOption = ""
+    from_kept: FromKeptOption = ""
+    powered_off: PoweredOffOption = None
+    without: WithoutOption = None
+    endpoint: SiteEndpointOption = ""
+    with_old_token: OldTokenOption = False
+
+    def read_options(self, cli: CliContext, cluster: str) -> RestoreOptions:
+        from quorate.engine.options import RestoreOptions
+        from worker.service.backups.file_names import resolve_snapshot_option
+        from worker.service.operations.requests import choose_default_moment
+
+        assert cli.settings, "the inventory is read before the options"
+        assert cli.context
+        moment = (
+            read_moment_choice(self.at, self.revision)
+            if is_source_named(cli.context)
+            else choose_default_moment(cli.settings, cluster)
+        )
+        return RestoreOptions(
+            snapshot=resolve_snapshot_option(self.snapshot, cli.settings.get_cluster(cluster)),
+            from_member=self.from_member,
+            from_kept=self.from_kept,
+            powered_off=tuple(self.powered_off or ()),
+            without=tuple(self.without or ()),
+            moment=moment,
+            endpoint=self.endpoint,
+            with_old_token=self.with_old_token,
+        )
+
+
+def add_restore_flags(*, before: Mapping[str, Sequence[str]] | None = None) -> Callable[[Command], Command]:
+    """Show typer the fields of RestoreFlags in place of the command's parameter `flags`, which gets their values.
+
+    `before` lists those of the command's own options that precede a field in the help screen.
+    """
+    fields = inspect.signature(RestoreFlags).parameters.values()
+
+    def decorate(command: Command) -> Command:
+        own = dict(inspect.signature(command).parameters)
+        inserted: list[inspect.Parameter] = []
+        for field in fields:
+            inserted += [*map(own.pop, (before or {}).get(field.name, ())), field.replace(kind=field.KEYWORD_ONLY)]
+        parameters = [each for name in own for each in (inserted if name == "flags" else [own[name]])]
+        return group_parameters(command, parameters, "flags", RestoreFlags)
+
+    return decorate
+
+
+def group_parameters(command: Command, parameters: list[inspect.Parameter], name: str, group: type) -> Command:
+    """Give the command these parameters. It gets the fields of the dataclass `group` as one value, under `name`."""
+    fields = inspect.signature(group).parameters
+
+    @functools.wraps(command)
+    def run_command(**values: Any) -> int:
+        grouped = group(**{field: values.pop(field) for field in fields if field in values})
+        return command(**values, **{name: grouped})
+
+    run_command.__signature__ = inspect.signature(command).replace(parameters=parameters)  # type: ignore[attr-defined]
+    run_command.__annotations__ = {each.name: each.annotation for each in parameters}
+    return run_command

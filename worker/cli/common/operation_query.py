@@ -4,27 +4,23 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from worker.cli.common.context import CliContext, json_errors
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from quorate.advice import advise
+from worker.cli.common.context import CliContext
+from worker.cli.common.output import print_warning
 from worker.cli.views.terminal import format_next
-from worker.service.json.open_operation import steering_json
+from worker.service.json.open_operation import DecisionAnswer
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings
     from worker.service.operations.steering import OperationControl
 
 
-def run_steering_command(
-    cli: CliContext, operation: str, send: Callable[[OperationControl], Awaitable[str]], output: OutputForm
-) -> int:
+def run_steering_command(cli: CliContext, operation: str, send: Callable[[OperationControl], Awaitable[str]]) -> int:
     """Send a command to the operation, then print what was sent and how to follow its effect."""
-    with json_errors(cli, output, {"operation": operation, "done": None}):
-        effect = send_to_operation(cli.open_settings(), operation, send)
-    data = steering_json(operation, effect, cli.format_advice)
-    if output is OutputForm.JSON:
-        print_json(data)
-    else:
-        print_text(f"{operation}: {effect}\n{format_next(data['next'])}")
+    with cli.open_answer(DecisionAnswer, operation=operation) as answer:
+        answer.done = send_to_operation(cli.open_settings(), operation, send)
+    answer.next = advise("watch", operation)
+    cli.print_answer(answer, lambda: f"{operation}: {answer.done}\n{format_next(cli.format_advice(answer.next))}")
     return 0
 
 

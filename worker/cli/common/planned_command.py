@@ -4,7 +4,7 @@ Commands import this module when they run, because `--help` does not need the se
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -19,13 +19,13 @@ from quorate.engine.runbook import RunbookResult
 from quorate.runbooks import get_runbook
 from quorate.text.actor_names import NAME_PLACEHOLDER
 from worker.cli.common.confirmation import ask_for_name, check_confirmation
-from worker.cli.common.context import CliContext, get_cli_context, json_errors
+from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.diagnosed_advice import replace_inspection
 from worker.cli.common.dry_run import advise_real_command, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions, is_source_named
 from worker.cli.common.other_users import ask_about_other_users
-from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
+from worker.cli.common.output import print_json, print_text, print_warning
 from worker.cli.common.sudo_consent import plan_with_consent
 from worker.cli.views.plan import render_plan
 from worker.cli.views.terminal import format_next
@@ -34,7 +34,9 @@ from worker.runtime.daemon_service import may_start_daemon
 from worker.service.daemon.start import ensure_daemon
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import parse_duration_option
-from worker.service.json.plans import dry_run_plan_json, planned_result_json, refusal_json
+from worker.service.json.answer import ErrorAnswer
+from worker.service.json.plans import GateAnswer, build_dry_run_plan
+from worker.service.json.results import ChangeAnswer
 from worker.service.operations.plan_and_run import (
     PlannedRequest,
     Planner,
@@ -42,7 +44,12 @@ from worker.service.operations.plan_and_run import (
     plan_operation,
     run_planned_operation,
 )
-from worker.service.operations.plans import choose_next_command, choose_source_options, use_other_store
+from worker.service.operations.plans import (
+    choose_next_command,
+    choose_source_options,
+    describe_gates,
+    use_other_store,
+)
 from worker.service.operations.requests import build_request
 
 if TYPE_CHECKING:
@@ -64,8 +71,8 @@ def run_planned_command(
     `read_options` returns the runbook's own options. It is called here, so that its errors have all JSON fields.
     `before_start` does what the command itself has to do after the confirmation, such as storing a snapshot file.
     """
-    cli, runbook, output = get_cli_context(ctx), get_runbook(name), shared.output
-    with json_errors(cli, output, runbook.build_empty_result(), after_refusal=advise("page", name)) as fields:
+    cli, runbook = get_cli_context(ctx, shared.output), get_runbook(name)
+    with cli.open_answer(ChangeAnswer, runbook=name, after_refusal=advise("page", name)) as answer:
         planner = build_planner(cli)
         request = build_request(planner.settings, name, cluster, shared.requester, read_options(), store=store)
         if not shared.dry_run:
@@ -78,26 +85,32 @@ def run_planned_command(
             cli,
             shared,
             request,
-            fields,
             lambda asked: asyncio.run(plan_operation(planner, name, asked, starts_at_once=starts_at_once)),
         )
         plan = planned.plan
-        fields |= {field: value for field, value in planned_result_json(plan).items() if field in fields}
+        answer.update(**select_planned_fields(plan, runbook.json_fields))
         if plan.refusals:
-            return print_refusal(cli, output, fields, use_other_store(plan, store))
-        if output is OutputForm.TABLE:
-            print_text(render_plan(plan, cli.style))
+            return print_refusal(cli, answer, use_other_store(plan, store))
+        cli.show_text(lambda: render_plan(plan, cli.style))
         if shared.dry_run:
-            return end_planned_dry_run(cli, output, fields, plan)
+            return end_planned_dry_run(cli, answer, plan)
         starts_daemon = name == "restore" and not planned.has_daemon and may_start_daemon(planner.settings)
         check_daemon_runs(planner.settings, has_daemon=planned.has_daemon or starts_daemon)
         if not shared.confirm:
-            ask_for_name(runbook.question or name.capitalize(), cluster, fields)
+            ask_for_name(cli, runbook.question or name.capitalize(), cluster)
         planned = before_start(planned)
         if starts_daemon:
             start_missing_daemon(cli, planner.settings)
-        result = follow_planned_operation(cli, planner.settings, planned, shared, fields)
-    return print_result(result, cli, output)
+        result = follow_planned_operation(cli, planner.settings, planned, shared)
+    return print_result(result, cli)
+
+
+def select_planned_fields(plan: Plan, promised: Collection[str]) -> dict[str, Any]:
+    """Return those of the promised fields of a result that the plan already tells."""
+    chosen = plan.chosen
+    member = {"member": chosen.replaced.member} if chosen.replaced else {}
+    fields = {"snapshot": chosen.snapshot.id, "revision": chosen.snapshot.revision, **member}
+    return {name: value for name, value in fields.items() if name in promised}
 
 
 def build_planner(cli: CliContext) -> Planner:
@@ -125,30 +138,33 @@ def start_missing_daemon(cli: CliContext, settings: Settings) -> None:
 
 
 def follow_planned_operation(
-    cli: CliContext, settings: Settings, planned: PlannedRequest, shared: SharedOptions, fields: dict[str, Any]
+    cli: CliContext, settings: Settings, planned: PlannedRequest, shared: SharedOptions
 ) -> RunbookResult:
     """Start the confirmed operation, and show its progress until it ends."""
-    follower = OperationFollower(cli, shared.output, parse_duration_option(shared.wait_timeout), fields)
+    follower = OperationFollower(cli, parse_duration_option(shared.wait_timeout))
     return follower.run_waiting_service(
         planned.request.operation, lambda waiting: run_planned_operation(settings, planned, waiting)
     )
 
 
-def end_planned_dry_run(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
+def end_planned_dry_run(cli: CliContext, answer: ChangeAnswer, plan: Plan) -> int:
     """End a dry run. The next command of a restore names its source, as `plan restore` does."""
     advice = advise_real_command(cli)
     if plan.chosen.runbook == "restore":
         assert cli.context
         source = choose_source_options(plan, is_source_named=is_source_named(cli.context))
         advice = advise_real_command(cli, *source, without=SOURCE_PARAMETERS)
-    return end_dry_run(cli, output, fields, dry_run_plan_json(plan, cli.format_advice), advice=advice)
+    return end_dry_run(cli, answer, build_dry_run_plan(plan), advice=advice)
 
 
-def print_refusal(cli: CliContext, output: OutputForm, fields: dict[str, Any], plan: Plan) -> int:
+def print_refusal(cli: CliContext, answer: ChangeAnswer, plan: Plan) -> int:
     """Report that gates refuse; nothing was started."""
     next_command = choose_next_command(plan, cli.rebuild_command())
-    if output is OutputForm.JSON:
-        print_json(fields | refusal_json(plan, next_command, cli.format_advice))
+    if cli.is_json:
+        next_line = next_command.format_line(cli.format_advice)
+        answer.outcome, answer.refusals = "refused", [GateAnswer.build_from(gate) for gate in plan.refusals]
+        answer.error = ErrorAnswer(kind="refused", message=describe_gates(plan.refusals), next=next_line)
+        print_json(answer.to_json())
     else:
         next_command = replace(next_command, advice=replace_inspection(cli, next_command.advice))
         print_text(render_plan(plan, cli.style))

@@ -23,7 +23,6 @@ def plan_with_consent[T](
     cli: CliContext,
     shared: SharedOptions,
     request: OperationRequest[Any],
-    fields: dict[str, Any],
     make_plan: Callable[[OperationRequest[Any]], T],
 ) -> T:
     """Plan without consent first, so that nobody is asked in vain. A dry run never gives the consent."""
@@ -35,7 +34,7 @@ def plan_with_consent[T](
     except SudoLogged as error:
         print_warning(f"warning: {error}.\n{CONSENT_NOTICE}")
     if not shared.confirm:
-        ask_for_name("Let sudo's log have keys and data of", request.cluster, fields)
+        ask_for_name(cli, "Let sudo's log have keys and data of", request.cluster)
     return make_plan(consent_to_sudo_log(request))
 
 

@@ -1,10 +1,10 @@
 """The plan and the result of `quorate defrag` as text."""
 
 from quorate.diagnosis.versions import is_outdated_patch
-from quorate.etcd.defragmentation import SpaceResult, list_nospace_members
+from quorate.etcd.defragmentation import list_nospace_members
 from quorate.text.quantities import format_size
 from worker.cli.views.format import TextColours
-from worker.service.defrag import DefragPlan
+from worker.service.defrag import DefragAnswer, DefragPlan
 
 
 def render_defrag_plan(plan: DefragPlan, paint: TextColours) -> str:
@@ -32,7 +32,7 @@ def render_defrag_plan(plan: DefragPlan, paint: TextColours) -> str:
     return "\n".join(lines)
 
 
-def render_defrag_result(result: SpaceResult, paint: TextColours) -> str:
+def render_defrag_result(result: DefragAnswer, paint: TextColours) -> str:
     lines = [f"{paint.colour_state('done')}  compacted to revision {result.revision}"]
     lines += [
         f"  {each.member}: {format_size(each.before_bytes)} before, {format_size(each.after_bytes)} now"

@@ -1,12 +1,12 @@
 """The pinned and the shown SSH host keys as text."""
 
-from activities.cluster.host_key_trust import HostKeyComparison
+from activities.cluster.host_key_trust import HostKeyComparison, PinnedHostKeys
 from quorate.advice import AdviceFormat, advise
+from quorate.remote.command import Node
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_next
-from worker.service.host_keys import TrustResult, advise_trust
-from worker.service.json.host_keys import format_node_name
+from worker.service.host_keys import advise_trust, format_node_name
 
 
 def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle, cluster: str = "") -> str:
@@ -31,13 +31,13 @@ def render_host_keys(comparisons: list[HostKeyComparison], style: ViewStyle, clu
     return "\n".join([format_table(rows), *(["", *next_lines] if next_lines else [])])
 
 
-def render_trust_result(result: TrustResult, format_advice: AdviceFormat) -> str:
-    node, pin = result.node, result.pin
-    if not pin.changed:
+def render_trust_result(node: Node, pin: PinnedHostKeys, operation: str | None, format_advice: AdviceFormat) -> str:
+    """Render the key that is pinned now. Only a change has an operation."""
+    if not operation:
         return f"{node.name}: {pin.key} is already pinned; nothing was changed"
     old_keys = ", ".join(each.fingerprint for each in pin.was) or "nothing"
     lines = [f"{node.name}: {pin.key} is now pinned in {node.ssh.known_hosts}", f"  before     {old_keys}"]
     if pin.kept:
         lines.append(f"  kept       {pin.kept}")
-    lines.append(f"  on record  {format_advice(advise('audit show', result.operation))}")
+    lines.append(f"  on record  {format_advice(advise('audit show', operation))}")
     return "\n".join([*lines, format_next(format_advice(advise("inspect", node.cluster)))])

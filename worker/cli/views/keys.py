@@ -22,15 +22,15 @@ def render_key_list(keys: KeyList, format_advice: AdviceFormat) -> str:
 def render_recipients(keys: KeyList) -> str:
     rows = [
         [
-            shorten_recipient(each.public_key),
-            each.error or ", ".join(each.identities) or "no identity here: an escrow key, or a lost one",
-            "-" if not keys.newest_backup else "yes" if each.has_newest_backup else "NO",
+            shorten_recipient(each.recipient),
+            each.error or ", ".join(each.opened_by) or "no identity here: an escrow key, or a lost one",
+            "-" if not keys.newest else "yes" if each.newest_backup else "NO",
         ]
         for each in keys.recipients
     ]
     notes = (
         f"{count} older backups can only be decrypted by {shorten_recipient(recipient)}"
-        for recipient, count in keys.former_recipients.items()
+        for recipient, count in keys.still_for.items()
     )
     return "\n".join([format_table([["RECIPIENT", "DECRYPTED BY", "NEWEST BACKUP"], *rows]), *notes])
 
@@ -40,7 +40,7 @@ def shorten_recipient(recipient: str) -> str:
 
 
 def render_new_key(key: NewKey, format_advice: AdviceFormat, *, is_replacement: bool) -> str:
-    count, place = len(key.encrypted_backups), " instead of the old one" * is_replacement
+    count, place = len(key.needed_for), " instead of the old one" * is_replacement
     keep_note = f"keep the old keys: {count} backups need them until they are pruned"
     return "\n".join(
         [
@@ -49,7 +49,7 @@ def render_new_key(key: NewKey, format_advice: AdviceFormat, *, is_replacement: 
             f'     - "{key.recipient}"',
             f"   and to backup.identities{', beside the old one' * is_replacement}:",
             f'     - "file:{key.file}"',
-            f"2. quorate reload, then {format_advice(key.advice)}",
+            f"2. quorate reload, then {format_advice(key.next)}",
             f"3. {keep_note if count else 'no backup needs the old keys'}",
         ]
     )

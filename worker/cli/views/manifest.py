@@ -12,14 +12,21 @@ from quorate.text.released_strings import mark_unproved
 from worker.cli.views.backups import format_proof
 from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import join_lines
-from worker.service.json.backups import snapshot_json
 
 NO_DIRECTORY = "in no directory"
 
 
 def render_manifest(manifest: Manifest, marks: MarkState) -> str:
     rows = {
-        **snapshot_json(manifest),
+        "snapshot": manifest.id,
+        "created_at": manifest.created_at.isoformat(),
+        "revision": manifest.revision,
+        "size_bytes": manifest.size_bytes,
+        "stored_bytes": manifest.stored_bytes,
+        "sha256": manifest.sha256,
+        "cluster_id": manifest.cluster_id,
+        "etcd_version": manifest.source.version,
+        "outcome": manifest.outcome,
         "key": manifest.key,
         "member": manifest.source.name,
         "operation": manifest.operation,

@@ -1,12 +1,10 @@
 """Render the plan and the figures of a preflight."""
 
-from collections.abc import Sequence
-
 from quorate.rolling.preflight import PreflightPlan
-from quorate.rolling.speed_limits import SpeedFigure, format_ms
+from quorate.rolling.speed_limits import format_ms
 from worker.cli.views.format import TextColours
 from worker.cli.views.tables import format_table
-from worker.service.preflight import list_speed_findings
+from worker.service.preflight import PreflightAnswer
 
 
 def render_preflight_plan(plan: PreflightPlan, paint: TextColours) -> str:
@@ -14,7 +12,7 @@ def render_preflight_plan(plan: PreflightPlan, paint: TextColours) -> str:
     return "\n  ".join((f"{title}\n\nfor {plan.duration_s:.0f} s:", *plan.describe()))
 
 
-def render_figures(figures: Sequence[SpeedFigure], paint: TextColours) -> str:
+def render_figures(answer: PreflightAnswer, paint: TextColours) -> str:
     rows = [
         (
             each.node,
@@ -24,9 +22,7 @@ def render_figures(figures: Sequence[SpeedFigure], paint: TextColours) -> str:
             str(each.samples),
             paint.colour_state(each.verdict),
         )
-        for each in figures
+        for each in answer.figures
     ]
     table = format_table([("NODE", "FIGURE", "WITH", "P99", "SAMPLES", "VERDICT"), *rows])
-    return "\n".join(
-        ("", table, "", *(list_speed_findings(figures) or ["Disks and network are fast enough for etcd."]))
-    )
+    return "\n".join(("", table, "", *(answer.findings or ["Disks and network are fast enough for etcd."])))

@@ -7,9 +7,8 @@ from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.format import TextColours, ViewStyle
 from worker.cli.views.tables import format_table
 from worker.cli.views.terminal import format_next
-from worker.service.json.schedules import format_optional_time
-from worker.service.schedules.schedule_actions import ScheduleEntry, TriggeredRun
-from worker.service.schedules.schedule_status import ScheduleRun
+from worker.service.json.schedules import RunAnswer, TriggeredRunAnswer, format_optional_time
+from worker.service.schedules.schedule_actions import ScheduleEntry
 
 
 def render_schedules(entries: Sequence[ScheduleEntry], style: ViewStyle) -> str:
@@ -53,19 +52,18 @@ def format_schedule_notes(entry: ScheduleEntry, format_advice: AdviceFormat) -> 
     return []
 
 
-def render_triggered_run(trigger: TriggeredRun, format_advice: AdviceFormat) -> str:
-    run = trigger.run
+def render_triggered_run(run: TriggeredRunAnswer, format_advice: AdviceFormat) -> str:
     state = f"{run.operation} has started" if run.operation else f"{run.outcome}: {run.reason or 'see below'}"
-    return f"{state}\n{format_next(format_advice(trigger.advice))}"
+    return f"{state}\n{format_next(format_advice(run.next))}"
 
 
-def render_schedule_runs(runs: Sequence[ScheduleRun], paint: TextColours) -> str:
+def render_schedule_runs(runs: Sequence[RunAnswer], paint: TextColours) -> str:
     if not runs:
         return "Temporal has no run of this schedule: none has begun yet, or all are older than its retention"
     rows = [["AT", "OUTCOME", "OPERATION", "SNAPSHOT", ""]]
     for run in runs:
-        snapshot, findings = (run.result.snapshot, run.result.findings) if run.result else ("", ())
-        reason = "; ".join(filter(None, (run.reason, *findings)))
-        started_at = format_optional_time(run.started_at) or "-"
-        rows.append([started_at, paint.colour_state(run.outcome), run.operation or "-", snapshot or "-", reason])
+        reason = "; ".join(filter(None, (run.reason, *run.findings)))
+        rows.append(
+            [run.at or "-", paint.colour_state(run.outcome), run.operation or "-", run.snapshot or "-", reason]
+        )
     return format_table(rows)

@@ -3,7 +3,6 @@
 import asyncio
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any
 
 from starlette.responses import Response
 
@@ -14,7 +13,8 @@ from worker.console.operation_view import format_operation_title
 from worker.console.pages.operation import require_record
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.json.audit import trail_json
+from worker.service.json.answer import Answer
+from worker.service.json.audit import build_trail_answer
 from worker.service.records.audit_trail import TrailVerification, parse_audit_records, verify_record, verify_trail
 from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe_intact_trail
 from worker.state.operation_record import OperationRecord
@@ -63,9 +63,9 @@ def count_choices(values: Iterable[str]) -> dict[str, str]:
     return {"": "all"} | {value: f"{value} ({count})" for value, count in Counter(values).items() if value}
 
 
-async def read_audit_json(request: ConsoleRequest) -> dict[str, Any]:
+async def read_audit_json(request: ConsoleRequest) -> Answer:
     detail = await read_detail(request, request.path["operation"])
-    return trail_json(detail.operation, require_record(detail, with_trail=True))
+    return build_trail_answer(detail.operation, require_record(detail, with_trail=True))
 
 
 ROUTES = (Page("/operations/{operation}/audit", show_audit, json=read_audit_json),)

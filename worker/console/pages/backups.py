@@ -5,7 +5,6 @@ import math
 import time
 from dataclasses import dataclass, replace
 from datetime import UTC
-from typing import Any
 
 from starlette.responses import Response
 
@@ -23,7 +22,8 @@ from worker.service.backups.requests import prepare_backup, prepare_proof
 from worker.service.backups.restore_point import RestorePoint, choose_named_backup
 from worker.service.backups.timeline import BACKUP_FILTERS, ListedBurst, LogCoverage, StoredBackups
 from worker.service.backups.timeline_reader import TimelineReader
-from worker.service.json.backups import backup_list_json
+from worker.service.json.answer import Answer
+from worker.service.json.backups import build_backup_list_answer
 from worker.service.server_query import ignore
 
 DEFAULT_PERIOD = "24h"
@@ -147,12 +147,13 @@ async def read_chosen_point(
     return await reader.read_restore_point(backups, log, query.at) if query.at else None
 
 
-async def read_backups_json(request: ConsoleRequest) -> dict[str, Any]:
+async def read_backups_json(request: ConsoleRequest) -> Answer:
     query, reader = parse_backups_query(request, time.time()), open_reader(request)
     backups = await require_backups(reader)
     ids = {each.manifest.id for each in backups.select_backups(before=query.before, show=query.show)}
-    data = backup_list_json(backups.listing)
-    return {**data, "snapshots": [each for each in data["snapshots"] if each["snapshot"] in ids]}
+    answer = build_backup_list_answer(backups.listing)
+    answer.snapshots = [each for each in answer.snapshots if each.snapshot in ids]
+    return answer
 
 
 def find_backup_refusal(request: ConsoleRequest) -> str:

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Sequence
-from typing import Any
 
 from starlette.responses import Response
 
@@ -23,7 +22,8 @@ from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.health.cluster_health import ClusterHealth
 from worker.service.health.cluster_summary import ClusterSummary, NewestBackup
-from worker.service.json.health import read_cluster_json
+from worker.service.json.answer import Answer
+from worker.service.json.health import read_recent_inspection
 from worker.service.text import health as health_text
 from worker.service.text.remedies import describe_remedy
 
@@ -66,8 +66,8 @@ async def show_cluster(request: ConsoleRequest) -> Response:
     )
 
 
-async def read_inspection_json(request: ConsoleRequest) -> dict[str, Any]:
-    return await read_cluster_json(request.fleet_source, request.path["cluster"], request.format_advice)
+async def read_inspection_json(request: ConsoleRequest) -> Answer:
+    return await read_recent_inspection(request.fleet_source, request.path["cluster"])
 
 
 def is_proof_recent(cluster: ClusterSummary) -> bool | None:

@@ -2,7 +2,6 @@
 
 import asyncio
 from functools import cache
-from typing import Any
 
 from starlette.responses import Response
 
@@ -13,7 +12,8 @@ from worker.console.lists import read_choice, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.console.record_selection import require_records
-from worker.service.json.drills import drill_list_json, due_drills_json
+from worker.service.json.answer import Answer
+from worker.service.json.drills import DueDrills, build_drill_list, build_last_drills
 from worker.service.operations.drills import read_shipped_scenarios
 
 DUE_ROWS, FIRST_DUE_ROWS = 20, 5
@@ -55,11 +55,11 @@ async def show_drills(request: ConsoleRequest) -> Response:
     )
 
 
-async def read_drills_json(request: ConsoleRequest) -> dict[str, Any]:
+async def read_drills_json(request: ConsoleRequest) -> Answer:
     require_records(request.fleet)
     if read_choice(request, "show", ("due",)):
-        return due_drills_json(each for each in select_drills(request) if each.why_due)
-    return drill_list_json(await asyncio.to_thread(load_scenarios), select_drills(request))
+        return DueDrills(due=build_last_drills(each for each in select_drills(request) if each.why_due))
+    return build_drill_list(await asyncio.to_thread(load_scenarios), select_drills(request))
 
 
 ROUTES = (Page("/drills", show_drills, json=read_drills_json),)

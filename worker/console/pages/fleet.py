@@ -3,7 +3,6 @@
 import html
 import time
 from functools import lru_cache
-from typing import Any
 
 from markupsafe import Markup
 from starlette.responses import Response
@@ -16,7 +15,9 @@ from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary
 from worker.service.health.fleet import Fleet, FleetFilter, parse_fleet_filter
-from worker.service.json.overview import fleet_json
+from worker.service.health.overview import build_fleet_overview
+from worker.service.json.answer import Answer
+from worker.service.json.overview import build_status_answer
 
 CLUSTERS_SHOWN = 100
 URGENT_SHOWN = 5  # of each kind, so that the list stays short if every cluster fails
@@ -72,8 +73,8 @@ def escape_text(text: str) -> str:
     return html.escape(show_invisible(text))
 
 
-async def read_fleet_json(request: ConsoleRequest) -> dict[str, Any]:
-    return fleet_json(request.fleet, parse_filter(request), request.format_advice)
+async def read_fleet_json(request: ConsoleRequest) -> Answer:
+    return build_status_answer(build_fleet_overview(request.fleet, parse_filter(request)))
 
 
 def check_labels(text: str) -> FleetFilter:

@@ -1,7 +1,6 @@
 """The page of one operation, and its sealed report."""
 
 from collections.abc import Awaitable
-from typing import Any
 
 from starlette.responses import HTMLResponse, Response
 
@@ -16,7 +15,8 @@ from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.console.operation_detail import OperationDetail
-from worker.service.json.operations import operation_json
+from worker.service.json.answer import Answer
+from worker.service.json.operations import build_operation_answer
 from worker.service.records.reports import build_sealed_report
 from worker.state.operation_record import OperationRecord
 
@@ -50,9 +50,9 @@ def read_page_view(request: ConsoleRequest, operation: str) -> Awaitable[Operati
     return request.read_cached(("operation page", operation), DETAIL_AGE_S, read)
 
 
-async def read_operation_json(request: ConsoleRequest) -> dict[str, Any]:
+async def read_operation_json(request: ConsoleRequest) -> Answer:
     detail = await read_detail(request, request.path["operation"])
-    return operation_json(require_record(detail), detail.status, request.format_advice)
+    return build_operation_answer(require_record(detail), detail.status)
 
 
 def require_record(detail: OperationDetail, *, with_trail: bool = False) -> OperationRecord:

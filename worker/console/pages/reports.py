@@ -25,7 +25,8 @@ from worker.service.console.record_selection import (
     require_records,
     select_records,
 )
-from worker.service.json.operations import operation_list_json, record_row_json
+from worker.service.json.answer import Answer
+from worker.service.json.operations import build_operation_list_answer, build_record_row
 from worker.service.operations.operations_list import list_operations
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.records.record_lookup import read_local_record
@@ -66,11 +67,15 @@ def read_rows(request: ConsoleRequest, operations: Sequence[str]) -> Iterator[di
     for name in operations:
         empty_record = OperationRecord(name, str(root / name), {})
         try:
-            row = record_row_json(read_local_record(root, name) or empty_record)
+            row = build_record_row(read_local_record(root, name) or empty_record)
         except OSError:
-            row = record_row_json(empty_record)
-        _, tone = JUDGEMENT_SIGNS[judge_outcome(row["kind"], row["outcome"], ())]
-        yield {**row, "tone": tone, "record": request.fleet.finished_operations.get(name, FinishedOperation())}
+            row = build_record_row(empty_record)
+        _, tone = JUDGEMENT_SIGNS[judge_outcome(row.kind, row.outcome or "", ())]
+        yield {
+            **row.to_json(),
+            "tone": tone,
+            "record": request.fleet.finished_operations.get(name, FinishedOperation()),
+        }
 
 
 async def show_reports(request: ConsoleRequest) -> Response:
@@ -91,7 +96,7 @@ async def show_reports(request: ConsoleRequest) -> Response:
     )
 
 
-async def read_reports_json(request: ConsoleRequest) -> dict[str, Any]:
+async def read_reports_json(request: ConsoleRequest) -> Answer:
     """List the operations. As with the command, all kinds are listed unless one is named."""
     wanted, limit, among = parse_record_filter(request), read_number(request, "limit", default=JSON_ROWS), None
     if limit > JSON_ROWS_MAX:
@@ -102,7 +107,7 @@ async def read_reports_json(request: ConsoleRequest) -> dict[str, Any]:
         selection = await asyncio.to_thread(select_records, records, replace(wanted, kind=ALL_KINDS), inventory)
         among = set(selection.operations)
     operations = await list_operations(request.settings, kind=kind, limit=limit, among=among)
-    return await asyncio.to_thread(operation_list_json, operations, request.format_advice)
+    return await asyncio.to_thread(build_operation_list_answer, operations)
 
 
 async def download_reports(request: ConsoleRequest) -> Response:

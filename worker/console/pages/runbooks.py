@@ -2,7 +2,6 @@
 
 import asyncio
 from functools import cache
-from typing import Any
 
 from starlette.responses import Response
 
@@ -10,7 +9,8 @@ from quorate.errors import BadInput, Missing
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.console.runbook_html import render_runbook
-from worker.service.json.page import page_index_json, page_json
+from worker.service.json.answer import Answer
+from worker.service.json.page import build_page_answer, build_page_list
 from worker.service.kit.wheels import list_pages
 from worker.service.page_index import PageIndex, read_page_index
 
@@ -38,12 +38,12 @@ async def show_runbook(request: ConsoleRequest) -> Response:
     return request.render("runbook.html", runbook=runbook)
 
 
-async def read_runbooks_json(_request: ConsoleRequest) -> dict[str, Any]:
-    return page_index_json(load_page_index())
+async def read_runbooks_json(_request: ConsoleRequest) -> Answer:
+    return build_page_list(load_page_index())
 
 
-async def read_runbook_json(request: ConsoleRequest) -> dict[str, Any]:
-    return page_json(load_page_index(), require_page_name(request))
+async def read_runbook_json(request: ConsoleRequest) -> Answer:
+    return build_page_answer(load_page_index(), require_page_name(request))
 
 
 ROUTES = (

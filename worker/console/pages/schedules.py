@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Literal
+from typing import Literal
 from urllib.parse import urlencode
 
 from starlette.responses import Response
@@ -16,10 +16,12 @@ from worker.console.lists import read_choice, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page
 from worker.service.console.safe_runs import list_safe_schedules, trigger_safe_run
-from worker.service.json.schedules import schedule_list_json
+from worker.service.json.answer import Answer
+from worker.service.json.schedules import build_schedule_list
 from worker.service.schedules.schedule_actions import (
     ScheduleEntry,
     ScheduleSwitch,
+    SwitchAnswer,
     build_schedule_entries,
     parse_schedule_id,
     switch_schedule,
@@ -64,18 +66,18 @@ async def show_schedules(request: ConsoleRequest) -> Response:
     )
 
 
-async def read_schedules_json(request: ConsoleRequest) -> dict[str, Any]:
+async def read_schedules_json(request: ConsoleRequest) -> Answer:
     if not request.fleet.schedules_observed_at or request.fleet.temporal_silent_since is not None:
         raise Unreachable("the schedules are unknown, because Temporal has not answered", next=advise("doctor"))
     if count := count_unread_schedules(request):
         raise Unreachable(f"the daemon has not read {count} of the schedules yet", next=advise("schedule ls"))
-    return await asyncio.to_thread(lambda: schedule_list_json(select_schedules(request)))
+    return await asyncio.to_thread(lambda: build_schedule_list(select_schedules(request)))
 
 
 async def send_switch(verb: Literal["pause", "resume"], request: ConsoleRequest) -> Response:
     name = parse_schedule_id(request.settings, request.path["schedule"])
     switch = ScheduleSwitch(verb, request.person.actor, request.form.get("reason", ""))
-    await switch_schedule(request.wiring, name, switch, fields={"cluster": name.cluster})
+    await switch_schedule(request.wiring, name, switch, SwitchAnswer.build_empty(cluster=name.cluster))
     request.fleet_source.request_server_query(name.cluster)
     await wait_for_switch(request, switch)
     return request.redirect(f"/schedules?{urlencode({'cluster': name.cluster})}")

@@ -1,10 +1,9 @@
 """Write one namespace of a backup as files for `kubectl`. An API server in the sandbox reads the objects."""
 
 import shutil
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import SESSION_TITLES
@@ -26,6 +25,8 @@ from worker.service.backups.moment_lookup import find_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.pull import map_write_errors
 from worker.service.inputs import make_operation_id
+from worker.service.json.answer import Answer, ErrorAnswer
+from worker.service.json.shared import MomentAnswer, build_moment_answer
 from worker.service.records.record_lookup import record_outcome
 
 EXTRACTED = "extracted"
@@ -59,6 +60,40 @@ class ExtractResult:
     @property
     def commands(self) -> ApplyCommands:
         return advise_apply(self.objects, self.directory)
+
+
+class ExtractAnswer(Answer, heading="quorate snapshots extract"):
+    operation: str
+    cluster: str
+    outcome: str
+    """The word `extracted`."""
+    snapshot: str
+    moment: MomentAnswer | None
+    """The [moment](#a-moment) that was read, with `--at` or `--revision`."""
+    namespace: str
+    """The namespace that was extracted."""
+    directory: Path
+    """The directory that holds the files."""
+    files: Sequence[str]
+    """The names of the files that were written."""
+    objects: Mapping[str, int]
+    """The number of objects of each kind."""
+    secrets: Sequence[str]
+    """The names of the Secrets that are now in those files."""
+    changed: Sequence[Mapping[str, str]]
+    """Objects that do not come back exactly as they were. Each has its `kind`, its `name` and the `reason`."""
+    left_out: Sequence[Mapping[str, str]]
+    """Objects that were not written, in the same form."""
+    findings: Sequence[str]
+    """Sentences that say what could not be read or cleaned up."""
+    first: Sequence[str]
+    """The commands to run before `next`, in their order. Each ends with a comment that says why or when."""
+    next: str
+    """The `kubectl` command that applies the files. It is empty if no object was written."""
+    then: str
+    """The command to run after `next`. It restores what [the next
+    deployment](runbooks/guides/extract.md#the-next-deployment) depends on."""
+    error: ErrorAnswer | None = None
 
 
 def prepare_sandbox_session(
@@ -111,14 +146,14 @@ def extract_objects(
     extraction: Extraction,
     progress: Progress,
     *,
-    fields: dict[str, Any],
+    answer: ExtractAnswer,
     advise_other_backup: Callable[[str], Advice],
 ) -> ExtractResult:
     """Run the steps of `EXTRACT_TITLES`. `advise_other_backup` repeats the extraction for the id that it gets."""
     request, namespace, directory = extraction.request, extraction.namespace, extraction.directory
-    fields.update(operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
-    fields.update(namespace=namespace)
-    with record_outcome(wiring, request.operation, EXTRACTED, fields):
+    answer.update(operation=request.operation, cluster=request.cluster, snapshot=request.snapshot)
+    answer.update(namespace=namespace, moment=build_moment_answer(request.moment))
+    with record_outcome(wiring, request.operation, EXTRACTED, answer):
         session = wiring.open_sandbox_session(
             warn=progress.show_note, track_step=progress.track_step, tick=progress.report_activity
         )
@@ -130,15 +165,15 @@ def extract_objects(
             backup.record(str(directory), ("write", *files, *secrets), lambda: write_files(directory, files))
         findings = (*format_remarks(objects.unread), *filter(None, (session.left,)))
         result = ExtractResult(objects, directory, findings, request.moment)
-        fields.update(
+        answer.update(
             outcome=EXTRACTED,
-            directory=str(directory),
+            directory=directory,
             files=sorted(files),
             objects=objects.kinds,
-            secrets=list(objects.secrets),
+            secrets=objects.secrets,
             changed=[asdict(each) for each in objects.changed],
             left_out=[asdict(each) for each in objects.left_out],
-            findings=list(findings),
+            findings=findings,
             first=[str(each) for each in result.commands.first],
             next=str(result.commands.apply),
             then=str(result.commands.then),

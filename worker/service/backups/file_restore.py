@@ -42,7 +42,7 @@ def import_planned_file(wiring: Wiring, planned: PlannedRequest, tick: Heartbeat
     backup = prepare_backup(wiring.settings, request.cluster, request.actor, kind="import")
     backup = replace(backup, store=request.store, operation=make_import_id(request.operation), is_required=True)
     manifest = store_file(
-        wiring, backup, approved.location, describe, {}, tick=tick, allows_sudo_log=request.allows_sudo_log
+        wiring, backup, approved.location, describe, tick=tick, allows_sudo_log=request.allows_sudo_log
     )
     return replace(planned, request=replace(request, options=replace(options, snapshot=manifest.id)))
 

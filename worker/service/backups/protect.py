@@ -5,7 +5,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from hashlib import sha256
-from typing import Any
 
 from quorate.backup.catalogue import Manifest
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
@@ -16,6 +15,7 @@ from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import find_snapshot, list_holding_stores, read_marks
 from worker.service.inputs import make_operation_id
+from worker.service.json.answer import Answer, ErrorAnswer
 from worker.service.records.record_lookup import record_outcome
 
 
@@ -34,8 +34,19 @@ class ProtectionChange:
             raise BadInput("--reason is missing: it explains the mark to others later")
 
 
+class ProtectionAnswer(Answer, heading="quorate snapshots protect, unprotect"):
+    operation: str
+    cluster: str
+    snapshot: str
+    protected: bool
+    """True if the backup is protected now."""
+    reason: str
+    """The reason that you have given."""
+    error: ErrorAnswer | None = None
+
+
 def change_protection(
-    wiring: Wiring, change: ProtectionChange, *, fields: dict[str, Any], warn: Callable[[str], None]
+    wiring: Wiring, change: ProtectionChange, *, answer: ProtectionAnswer, warn: Callable[[str], None]
 ) -> None:
     """Write the mark in this process, without a daemon, and record it in the state directory and in the store.
 
@@ -44,8 +55,8 @@ def change_protection(
     manifest, reason = find_snapshot(wiring, change.snapshot, change.store, warn=warn), change.reason.strip()
     kind = MarkKind.PROTECTED if change.protects else MarkKind.UNPROTECTED
     ticket = Ticket(make_operation_id("mark"), 1, 1, "mark", change.actor)
-    fields.update(operation=ticket.operation, cluster=manifest.cluster, snapshot=manifest.id, reason=reason)
-    with record_outcome(wiring, ticket.operation, kind.value, fields):
+    answer.update(operation=ticket.operation, cluster=manifest.cluster, snapshot=manifest.id, reason=reason)
+    with record_outcome(wiring, ticket.operation, kind.value, answer):
         mark = Mark(manifest.directory, kind, datetime.now(UTC), change.actor, ticket.operation, reason)
         names, errors = list_holding_stores(wiring, manifest, change.store)
         for name in names:
@@ -64,7 +75,7 @@ def change_protection(
                 "the daemon of this machine delivers it later" if change.protects else "repeat this command later"
             )
             warn(f"warning: the store {name} has not got the mark, so {remedy}: {why}")
-        fields.update(protected=read_marks(wiring, manifest, marked[0]).protected)
+        answer.protected = read_marks(wiring, manifest, marked[0]).protected
 
 
 def note_missed_protection(wiring: Wiring, manifest: Manifest, store: str, error: str) -> None:

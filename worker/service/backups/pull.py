@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from activities.cluster.bundle_reader import read_bundle
 from activities.durable_files import create_file, remove_parts
@@ -19,7 +18,9 @@ from quorate.restore.by_hand import RestoreByHand, plan_restore_by_hand
 from worker.runtime.wiring import Wiring
 from worker.service.backups.moment_lookup import open_snapshot_at
 from worker.service.backups.progress import Progress
-from worker.service.backups.verify import find_trusted_snapshot, list_sound_fields
+from worker.service.backups.verify import CheckedSnapshot, find_trusted_snapshot
+from worker.service.json.answer import ABSENT
+from worker.service.json.shared import build_moment_answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,15 +46,15 @@ def prepare_pull(
     snapshot_file: Path | None,
     bundle_file: Path | None,
     store: str,
-    fields: dict[str, Any],
+    answer: CheckedSnapshot,
     warn: Callable[[str], None],
     choice: MomentChoice | None = None,
 ) -> Pull:
     """Find the backup, and the moment if one is chosen. BadInput if one of the files exists."""
     manifest, moment = find_trusted_snapshot(
-        wiring, snapshot, choice, store, fields=fields, warn=warn, is_recovery=True
+        wiring, snapshot, choice, store, answer=answer, warn=warn, is_recovery=True
     )
-    fields["file"] = str(snapshot_file) if snapshot_file else None
+    answer.file = snapshot_file
     files = {step: path for step, path in (("bundle", bundle_file), ("snapshot", snapshot_file)) if path}
     for path in files.values():
         require_new_file(path)
@@ -61,9 +62,10 @@ def prepare_pull(
     return Pull(manifest, store or (names[0] if len(names) == 1 else ""), files, moment)
 
 
-def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str, Any]) -> Manifest:
+def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, answer: CheckedSnapshot) -> Manifest:
     """Write the files, and return the manifest that describes the snapshot."""
     manifest, cluster = pull.manifest, pull.manifest.cluster
+    answer.moment = build_moment_answer(pull.moment) or ABSENT
     if path := pull.files.get("bundle"):
         with progress.track_step("bundle"):
             store = wiring.choose_stores(pull.store).at(wiring.settings.get_store(cluster, pull.store))
@@ -71,12 +73,12 @@ def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, fields: dict[str
                 store, wiring.cipher, manifest, wiring.settings.get_cluster(cluster).backup.identities
             )
             write_new_file(path, progress.count_bytes(pieces, "written"))
-        fields["bundle"] = str(path)
+        answer.bundle = path
     if path := pull.files.get("snapshot"):
         with progress.track_step("snapshot"), open_snapshot_at(wiring, manifest, pull.moment, pull.store) as snapshot:
             write_new_file(path, progress.count_bytes(snapshot.read_chunks(), "written"))
             manifest = snapshot.manifest
-    fields.update(list_sound_fields(manifest))
+    answer.mark_sound(manifest)
     return manifest
 
 

@@ -43,13 +43,7 @@ def parse_import_claims(*, cluster_id: str, etcd_version: str, time_text: str) -
 
 
 def import_file(
-    wiring: Wiring,
-    request: BackupRequest,
-    location: FileLocation,
-    claims: ImportClaims,
-    *,
-    progress: Progress,
-    fields: dict[str, Any],
+    wiring: Wiring, request: BackupRequest, location: FileLocation, claims: ImportClaims, *, progress: Progress
 ) -> BackupResult:
     """Import a file with what a person says about it, and with what the file and the cluster tell."""
 
@@ -57,9 +51,7 @@ def import_file(
         return complete_claims(wiring, request.cluster, file, claims)
 
     return build_backup_result(
-        store_file(
-            wiring, request, location, describe, fields, tick=progress.report_activity, track_step=progress.track_step
-        )
+        store_file(wiring, request, location, describe, tick=progress.report_activity, track_step=progress.track_step)
     )
 
 
@@ -68,7 +60,6 @@ def store_file(
     request: BackupRequest,
     location: FileLocation,
     describe: Callable[[SnapshotFile], ImportedSnapshot],
-    fields: dict[str, Any],
     *,
     tick: Heartbeat,
     track_step: StepTracker = track_nothing,
@@ -77,7 +68,7 @@ def store_file(
     """Check, encrypt and store the snapshot, and publish it with a manifest. `describe` may refuse the file."""
     cluster, files = wiring.settings.get_cluster(request.cluster), SnapshotFiles(wiring.hosts, wiring.fold_directory)
     cluster = allow_sudo_log(cluster) if allows_sudo_log else cluster
-    fields["operation"] = request.operation
+    fields: dict[str, Any] = {}
     with record_outcome(wiring, request.operation, "degraded", fields), ExitStack() as stack:
         with track_step("check"):
             opened = stack.enter_context(files.open_snapshot(location, request.cluster, cluster, tick))

@@ -1,7 +1,7 @@
 """Verify one backup in this process, and mark it as verified or as quarantined."""
 
 from collections.abc import Callable
-from typing import Any
+from pathlib import Path
 
 from activities.continuous.moment_snapshot import FoldedSnapshot
 from activities.streams.checksums import drain_stream
@@ -11,23 +11,56 @@ from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import Corrupt, Refusal
 from quorate.remote.command import Ticket
+from quorate.restore.by_hand import RestoreByHand
 from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
 from worker.service.backups.lookup import find_distrust, list_holding_stores, read_marks
 from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
+from worker.service.json.answer import ABSENT, Answer
+from worker.service.json.shared import MomentAnswer, build_moment_answer
 from worker.service.records.record_lookup import record_outcome
 
 
+class CheckedSnapshot(Answer, heading="quorate snapshots pull"):
+    snapshot: str
+    ok: bool
+    """True if the backup is undamaged."""
+    revision: int
+    size_bytes: int
+    sha256: str
+    moment: MomentAnswer = ABSENT
+    """The [moment](#a-moment), only with `--at` or `--revision`. `revision`, `size_bytes` and `sha256` then describe
+    its snapshot."""
+    encrypted: bool
+    """True if the backup is encrypted in the store."""
+    file: Path | None
+    """The file into which the snapshot was written."""
+    bundle: Path | None = ABSENT
+    """The file into which the bundle was written."""
+    by_hand: RestoreByHand = ABSENT
+    """The restore of the file, only for a cluster without SSH. `restore_by_member` has the command of each member,
+    and `swap` the one that follows it. It also has `served_revision` and `notes`."""
+    operation: str = ABSENT
+    """The id under which the check is recorded. Only `verify` has this field."""
+    cluster: str = ABSENT
+    """The name of the cluster. Only `verify` has this field."""
+
+    def mark_sound(self, manifest: Manifest) -> None:
+        """Add the fields of a snapshot that was verified completely."""
+        self.ok, self.revision = True, manifest.revision
+        self.size_bytes, self.sha256 = manifest.size_bytes, manifest.sha256
+
+
 def verify_snapshot(
-    wiring: Wiring, snapshot: str, actor: str, *, store: str, fields: dict[str, Any], warn: Callable[[str], None]
+    wiring: Wiring, snapshot: str, actor: str, *, store: str, answer: CheckedSnapshot, warn: Callable[[str], None]
 ) -> Manifest:
     """Verify a snapshot and its bundle. Corrupt if one is damaged; only a damaged snapshot is quarantined."""
-    manifest, _ = find_trusted_snapshot(wiring, snapshot, None, store, fields=fields, warn=warn)
+    manifest, _ = find_trusted_snapshot(wiring, snapshot, None, store, answer=answer, warn=warn)
     cluster, ticket = manifest.cluster, Ticket(make_operation_id("verify"), 1, 1, "verify", actor)
     identities = wiring.settings.get_cluster(cluster).backup.identities
-    fields.update(operation=ticket.operation, cluster=cluster)
-    with record_outcome(wiring, ticket.operation, "sound", fields):
+    answer.update(operation=ticket.operation, cluster=cluster)
+    with record_outcome(wiring, ticket.operation, "sound", answer):
         names, _ = list_holding_stores(wiring, manifest, store)
         audited_store = wiring.open_audited_store(cluster, names[0], ticket)
         marks = read_marks(wiring, manifest, names[0])
@@ -37,7 +70,7 @@ def verify_snapshot(
             raise Corrupt(f"{manifest.id} is quarantined: {error}", next=advise("snapshots ls", cluster)) from error
         if defect:
             raise Corrupt(f"{manifest.id} is sound, but its bundle is not: {defect}", next=advise("backup", cluster))
-    fields.update(list_sound_fields(manifest))
+    answer.mark_sound(manifest)
     return manifest
 
 
@@ -47,16 +80,17 @@ def verify_moment(
     choice: MomentChoice,
     *,
     store: str,
-    fields: dict[str, Any],
+    answer: CheckedSnapshot,
     warn: Callable[[str], None],
 ) -> tuple[Manifest, Moment | None]:
     """Fold a moment and check the result. Success gets no mark, because that would be about the backup."""
-    backup, moment = find_trusted_snapshot(wiring, snapshot, choice, store, fields=fields, warn=warn)
+    backup, moment = find_trusted_snapshot(wiring, snapshot, choice, store, answer=answer, warn=warn)
     with open_snapshot_at(wiring, backup, moment, store) as opened:
         drain_stream(opened.read_chunks())
         if isinstance(opened, FoldedSnapshot):
             opened.check_pages()
-        fields.update(list_sound_fields(opened.manifest), cluster=backup.cluster)
+        answer.mark_sound(opened.manifest)
+        answer.update(cluster=backup.cluster, moment=build_moment_answer(moment))
         return opened.manifest, moment
 
 
@@ -66,7 +100,7 @@ def find_trusted_snapshot(
     choice: MomentChoice | None,
     store: str,
     *,
-    fields: dict[str, Any],
+    answer: CheckedSnapshot,
     warn: Callable[[str], None],
     is_recovery: bool = False,
 ) -> tuple[Manifest, Moment | None]:
@@ -75,7 +109,7 @@ def find_trusted_snapshot(
     A recovery only warns if the inventory has no `trust`, because it may run on a new machine.
     """
     manifest, moment = find_snapshot_at(wiring, snapshot, choice, store, warn=warn)
-    fields.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
+    answer.update(snapshot=manifest.id, ok=False, encrypted=manifest.encryption is not None)
     if untrusted := find_distrust(wiring, manifest):
         if not is_recovery or wiring.settings.get_cluster(manifest.cluster).trust:
             advice = advise("snapshots ls", manifest.cluster)
@@ -84,8 +118,3 @@ def find_trusted_snapshot(
             raise Refusal(f"{manifest.id}: {untrusted.reason}", next=advice)
         warn(f"warning: {show_on_one_line(untrusted.describe_with_hint(0))}.")
     return manifest, moment
-
-
-def list_sound_fields(manifest: Manifest) -> dict[str, Any]:
-    """Return the fields of a snapshot that was verified completely."""
-    return {"ok": True, "size_bytes": manifest.size_bytes, "sha256": manifest.sha256, "revision": manifest.revision}

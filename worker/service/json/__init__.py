@@ -1,1 +1,1 @@
-"""The public JSON: the objects of `-o json`, built from the values that the services return."""
+"""The public JSON: the type `Answer`, and the answers that are converted from the values of several modules."""

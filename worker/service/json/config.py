@@ -1,23 +1,12 @@
-"""The JSON of `quorate config`."""
+"""The JSON of `quorate config show`."""
 
 import json
 import re
 from typing import Any
 
-from quorate.inventory.file_schema import build_schema
 from quorate.inventory.models import Inventory
-from worker.inventory_file import Settings
 
 URL_PASSWORD = re.compile(r"(?<=://)[^/@\s]+@")
-
-
-def validation_json(settings: Settings) -> dict[str, Any]:
-    clusters = sorted(settings.inventory.clusters)
-    return {"config": str(settings.path), "clusters": clusters, "warnings": settings.warnings}
-
-
-def schema_json(*, included: bool = False) -> dict[str, Any]:
-    return build_schema(included=included)
 
 
 def inventory_json(inventory: Inventory) -> dict[str, Any]:

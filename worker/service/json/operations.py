@@ -1,12 +1,12 @@
-"""The JSON of `quorate operations ls` and `quorate operations show`."""
+"""The answers of `quorate operations ls` and `quorate operations show`."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import AdviceFormat
 from quorate.text.times import format_iso_time
-from worker.service.json.open_operation import open_operation_json
+from worker.service.json.answer import ABSENT, Answer
+from worker.service.json.open_operation import RunningOperation, build_running_operation
 from worker.service.operations.operations_list import OperationList, read_time_span
 from worker.service.records.record_lookup import compute_plan_digest
 from worker.service.records.results import get_operation_kind
@@ -16,76 +16,110 @@ if TYPE_CHECKING:
     from worker.runtime.operations_client import OperationRun, OperationStatus
 
 
-def operation_json(
-    record: OperationRecord, status: OperationStatus | None, format_advice: AdviceFormat
-) -> dict[str, Any]:
-    """The record of one operation, and its status if it runs."""
-    return {
-        "operation": record.operation,
-        "where": record.location,
-        "digest": compute_plan_digest(record),
-        "plan": record.plan,
-        "outcome": record.outcome,
-        "audit": {name: len(lines) for name, lines in record.chains.items()},
-        "now": open_operation_json(status, format_advice) if status else None,
-    }
+class OperationAnswer(Answer, heading="quorate operations show"):
+    operation: str
+    where: str
+    plan: Mapping[str, Any] | None
+    """The plan as it is on record."""
+    digest: str | None
+    """The digest of that plan, computed again from the record."""
+    outcome: Mapping[str, Any] | None
+    """The result as it is on record. It is null until the operation has ended."""
+    audit: Mapping[str, int]
+    """The number of audit records in each file of the trail."""
+    now: RunningOperation | None
+    """What [the running operation](#a-running-operation) waits for. It is null if it does not run."""
 
 
-def operation_list_json(operations: OperationList, format_advice: AdviceFormat) -> dict[str, Any]:
-    return {
-        "operations": operation_rows_json(operations.records, operations.runs, operations.statuses, format_advice),
-        "older": operations.older_count,
-        "daemon": operations.server_error is None,
-    }
+def build_operation_answer(record: OperationRecord, status: OperationStatus | None) -> OperationAnswer:
+    return OperationAnswer(
+        operation=record.operation,
+        where=record.location,
+        digest=compute_plan_digest(record),
+        plan=record.plan,
+        outcome=record.outcome,
+        audit={name: len(lines) for name, lines in record.chains.items()},
+        now=build_running_operation(status) if status else None,
+    )
 
 
-def operation_rows_json(
-    records: Iterable[OperationRecord],
-    runs: Iterable[OperationRun],
-    statuses: Iterable[OperationStatus],
-    format_advice: AdviceFormat,
-) -> list[dict[str, Any]]:
-    """One row for each operation, the newest first."""
-    rows = {record.operation: record_row_json(record) for record in records}
+class OperationRow(RunningOperation):
+    operation: str
+    cluster: str | None
+    kind: str
+    state: str
+    """The outcome if the operation has ended, and otherwise its present state, such as `running`."""
+    outcome: str | None = ABSENT
+    """The outcome that is on record."""
+    began: str | None
+    """The time at which it began."""
+    actor: str | None
+    """The person or schedule that asked for it."""
+    duration_s: float | None
+    """The time that it took."""
+    snapshot: str | None
+    """The backup that it has made or used."""
+
+
+class OperationListAnswer(Answer, heading="quorate operations ls"):
+    operations: Sequence[OperationRow]
+    """One object for each operation, with the newest first. One that runs also has the fields of [a running
+    operation](#a-running-operation)."""
+    older: int
+    """The number of recorded operations that are not in the list."""
+    daemon: bool
+    """True if the daemon could be asked. If it is false, the list has only what is on record."""
+
+
+def build_operation_list_answer(operations: OperationList) -> OperationListAnswer:
+    return OperationListAnswer(
+        operations=build_operation_rows(operations.records, operations.runs, operations.statuses),
+        older=operations.older_count,
+        daemon=operations.server_error is None,
+    )
+
+
+def build_operation_rows(
+    records: Iterable[OperationRecord], runs: Iterable[OperationRun], statuses: Iterable[OperationStatus]
+) -> list[OperationRow]:
+    """Build one row for each operation, the newest first."""
+    rows = {record.operation: build_record_row(record) for record in records}
     for run in runs:
-        rows[run.operation] = add_run_fields(rows.get(run.operation, {}), run)
+        rows[run.operation] = build_run_row(run, rows.get(run.operation))
     for status in statuses:
-        rows[status.run.operation] |= open_operation_json(status, format_advice)
-    return sorted(rows.values(), key=lambda row: row["operation"].rpartition("-")[2], reverse=True)
+        rows[status.run.operation].update(**vars(build_running_operation(status)))
+    return sorted(rows.values(), key=lambda row: row.operation.rpartition("-")[2], reverse=True)
 
 
-def record_row_json(record: OperationRecord) -> dict[str, Any]:
+def build_record_row(record: OperationRecord) -> OperationRow:
     outcome, plan = record.outcome or {}, (record.plan or {}).get("chosen", {})
     snapshot = outcome.get("snapshot") or plan.get("snapshot", {}).get("id")
     started_at, ended_at, actor = read_time_span(record)
     duration_s = outcome.get("duration_s")
     if duration_s is None and outcome and started_at and ended_at:
         duration_s = round(ended_at - started_at, 3)
-    return {
-        "operation": record.operation,
-        "cluster": plan.get("cluster")
+    return OperationRow(
+        operation=record.operation,
+        cluster=plan.get("cluster")
         or outcome.get("cluster")
         or (snapshot or "").partition("/")[0]
         or read_operation_cluster(Path(record.location))
         or None,
-        "kind": get_operation_kind(record.operation),
-        "outcome": outcome.get("outcome"),
-        "state": outcome.get("outcome", "no outcome on record"),
-        "snapshot": snapshot,
-        "duration_s": duration_s,
-        "began": format_iso_time(started_at) if started_at else None,
-        "actor": actor,
-    }
+        kind=get_operation_kind(record.operation),
+        outcome=outcome.get("outcome"),
+        state=outcome.get("outcome", "no outcome on record"),
+        snapshot=snapshot,
+        duration_s=duration_s,
+        began=format_iso_time(started_at) if started_at else None,
+        actor=actor,
+    )
 
 
-def add_run_fields(row: dict[str, Any], run: OperationRun) -> dict[str, Any]:
+def build_run_row(run: OperationRun, recorded: OperationRow | None) -> OperationRow:
     """Add the state on the server. The record has the outcome, the server knows whether the operation runs."""
-    state = row["state"] if row.get("outcome") and not run.is_open else run.state
-    run_fields = {
-        "operation": run.operation,
-        "cluster": run.cluster,
-        "kind": run.kind,
-        "actor": run.actor or row.get("actor"),
-        "began": format_iso_time(run.started_at),
-    }
-    return {"snapshot": None, "duration_s": None, **row, **run_fields, "state": state}
+    row = recorded or OperationRow.build_empty()
+    if run.is_open or not (recorded and recorded.outcome):
+        row.state = run.state
+    row.operation, row.cluster, row.kind = run.operation, run.cluster, run.kind
+    row.actor, row.began = run.actor or row.actor, format_iso_time(run.started_at)
+    return row

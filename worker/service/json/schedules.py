@@ -1,77 +1,104 @@
-"""The JSON of `quorate schedule`."""
+"""The answers of `quorate schedule` about schedules and their runs."""
 
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Iterable, Sequence
 
-from quorate.advice import AdviceFormat
-from quorate.diagnosis.finding import Finding
+from quorate.advice import Advice
 from quorate.text.times import format_iso_time
-from worker.service.json.fields.schedules import SCHEDULE_HISTORY, SCHEDULE_PAUSE
-from worker.service.schedules.schedule_actions import ScheduleEntry, TriggeredRun
+from worker.service.json.answer import Answer
+from worker.service.json.shared import FindingAnswer
+from worker.service.schedules.schedule_actions import ScheduleEntry
 from worker.service.schedules.schedule_status import ScheduleRun
 
-STATE_FIELDS = ("timing", "next", "last", "paused", "note", "missed", "skipped", "findings")
-LS_FIELDS = ("cluster", "schedule", *STATE_FIELDS)  # fields of each entry of `schedules`
-RUN_FIELDS = ("cluster", "schedule", "operation", "outcome", "next")
-SWITCH_FIELDS = SCHEDULE_PAUSE.names
-HISTORY_FIELDS = SCHEDULE_HISTORY.names
+
+class RunAnswer(Answer, heading="A scheduled run"):
+    at: str
+    """The time of the run."""
+    outcome: str
+    """How the run ended, or `running`."""
+    operation: str | None
+    """The id of its operation. It is null if none was started."""
+    snapshot: str | None
+    """The backup that it has made."""
+    reason: str | None
+    """Why the run was skipped or has failed."""
+    findings: Sequence[str]
+    """The findings of its operation, as sentences."""
 
 
-def schedule_list_json(entries: Iterable[ScheduleEntry]) -> dict[str, Any]:
-    return {"schedules": [schedule_json(each) for each in entries]}
+def build_run_answer(run: ScheduleRun) -> RunAnswer:
+    return RunAnswer.build_from(
+        run,
+        at=format_optional_time(run.started_at),
+        operation=run.operation or None,
+        snapshot=(run.result.snapshot if run.result else "") or None,
+        reason=run.reason or None,
+        findings=run.result.findings if run.result else (),
+    )
 
 
-def schedule_json(entry: ScheduleEntry) -> dict[str, Any]:
+class ScheduleAnswer(Answer):
+    cluster: str
+    schedule: str
+    timing: str
+    """When it runs, such as `every 1d`."""
+    next: str | None
+    """The time of the next run."""
+    last: RunAnswer | None
+    """The last [run](#a-scheduled-run) of this schedule."""
+    paused: bool
+    """True if the schedule is paused."""
+    note: str | None
+    """Who has paused or resumed it, and why."""
+    missed: int
+    """The number of runs that were not started because it was too late to catch up with them."""
+    skipped: int
+    """The number of runs that were not started because the previous run had not ended."""
+    findings: Sequence[FindingAnswer]
+    """The [findings](#a-finding) about this schedule."""
+
+
+class ScheduleList(Answer, heading="quorate schedule ls"):
+    schedules: Sequence[ScheduleAnswer] = ()
+    """One object for each schedule."""
+
+
+def build_schedule_list(entries: Iterable[ScheduleEntry]) -> ScheduleList:
+    return ScheduleList(schedules=[build_schedule_answer(each) for each in entries])
+
+
+def build_schedule_answer(entry: ScheduleEntry) -> ScheduleAnswer:
     status = entry.status
-    return {
-        "cluster": entry.cluster,
-        "schedule": entry.id,
-        "timing": entry.timing,
-        "next": format_optional_time(status.next_run_at) if status else None,
-        "last": schedule_run_json(status.last_run) if status and status.last_run else None,
-        "paused": bool(status and status.is_paused),
-        "note": (status.note if status else "") or None,
-        "missed": status.missed_count if status else 0,
-        "skipped": status.skipped_count if status else 0,
-        "findings": [schedule_finding_json(each) for each in entry.findings],
-    }
+    return ScheduleAnswer(
+        cluster=entry.cluster,
+        schedule=entry.id,
+        timing=entry.timing,
+        next=format_optional_time(status.next_run_at) if status else None,
+        last=build_run_answer(status.last_run) if status and status.last_run else None,
+        paused=bool(status and status.is_paused),
+        note=(status.note if status else "") or None,
+        missed=status.missed_count if status else 0,
+        skipped=status.skipped_count if status else 0,
+        # The finding of a schedule has no recovery options and no remedy to convert.
+        findings=[FindingAnswer.build_from(each, next=str(each.advice)) for each in entry.findings],
+    )
 
 
-def schedule_finding_json(finding: Finding) -> dict[str, Any]:
-    """Build the fields of a finding without loading the survey of clusters. A schedule has no recovery options."""
-    return {
-        "id": finding.id,
-        "level": finding.level,
-        "message": finding.message,
-        "evidence": finding.evidence,
-        "next": str(finding.advice),
-        "ways": [],
-        "remedy": None,
-    }
+class TriggeredRunAnswer(
+    RunAnswer, heading="quorate schedule run-now", after_error=("cluster", "schedule", "operation", "outcome", "next")
+):
+    """The object has the fields of [a scheduled run](#a-scheduled-run) and these fields."""
+
+    cluster: str
+    schedule: str
+    next: Advice
+    """The command that follows the run."""
 
 
-def triggered_run_json(cluster: str, trigger: TriggeredRun, format_advice: AdviceFormat) -> dict[str, Any]:
-    return {
-        "cluster": cluster,
-        "schedule": trigger.schedule_id,
-        **schedule_run_json(trigger.run),
-        "next": format_advice(trigger.advice),
-    }
-
-
-def schedule_history_json(cluster: str, schedule_id: str, runs: Iterable[ScheduleRun]) -> dict[str, Any]:
-    return {"cluster": cluster, "schedule": schedule_id, "runs": [schedule_run_json(each) for each in runs]}
-
-
-def schedule_run_json(run: ScheduleRun) -> dict[str, Any]:
-    return {
-        "at": format_optional_time(run.started_at),
-        "outcome": run.outcome,
-        "operation": run.operation or None,
-        "snapshot": (run.result.snapshot if run.result else "") or None,
-        "reason": run.reason or None,
-        "findings": list(run.result.findings) if run.result else [],
-    }
+class HistoryAnswer(Answer, heading="quorate schedule history"):
+    cluster: str
+    schedule: str
+    runs: Sequence[RunAnswer]
+    """The past [runs](#a-scheduled-run), with the newest first."""
 
 
 def format_optional_time(timestamp: float | None) -> str | None:

@@ -2,8 +2,8 @@
 
 import json
 import time
-from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -16,6 +16,7 @@ from quorate.errors import BadInput, Corrupt, QuorateError
 from quorate.inventory.fields import format_setting_duration
 from quorate.size_limits import join_chunks
 from worker.runtime.own_outcome import seal_outcome
+from worker.service.json.answer import Answer
 from worker.state.damaged_files import is_cut, repair_file
 from worker.state.operation_record import OperationRecord, read_plan
 
@@ -144,8 +145,16 @@ def read_stored_record(wiring: StoreWiring, cluster: str, operation: str) -> Ope
     return OperationRecord(operation, f"{settings.url}/{prefix}", files) if files else None
 
 
-def record_outcome(
-    wiring: Wiring, operation: str, success: str, fields: dict[str, Any]
-) -> AbstractContextManager[None]:
-    """Record the outcome of work that this process does itself, and seal its audit trail, also after a failure."""
-    return seal_outcome(wiring.settings.operations, wiring.journals, operation, success, fields)
+@contextmanager
+def record_outcome(wiring: Wiring, operation: str, success: str, fields: Answer | dict[str, Any]) -> Iterator[None]:
+    """Record the outcome of work that this process does itself, and seal its audit trail, also after a failure.
+
+    The record has the fields as they are at the end of the work.
+    """
+    recorded: dict[str, Any] = {}
+    with seal_outcome(wiring.settings.operations, wiring.journals, operation, success, recorded):
+        try:
+            yield
+        finally:
+            recorded |= fields.to_json() if isinstance(fields, Answer) else fields
+            recorded.pop("error", None)  # only the record of a failure has one

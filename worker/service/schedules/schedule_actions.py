@@ -25,6 +25,7 @@ from quorate.schedule.temporal_names import (
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.service.inputs import make_operation_id
+from worker.service.json.answer import Answer
 from worker.service.records.record_lookup import record_outcome
 from worker.service.schedules.drill_schedules import build_scheduled_drill
 from worker.service.schedules.schedule_status import (
@@ -118,6 +119,16 @@ class ScheduleSwitch:
         return ": ".join(filter(None, (f"{self.verb}d by {self.actor}", " ".join(self.reason.split()))))
 
 
+class SwitchAnswer(Answer, heading="quorate schedule pause, resume"):
+    cluster: str
+    schedule: str
+    operation: str
+    paused: bool
+    """True if the schedule is paused now."""
+    note: str
+    """Who has changed it, and why."""
+
+
 async def list_schedules(
     settings: Settings, cluster: str = "", warn: Callable[[str], None] = ignore
 ) -> list[ScheduleEntry]:
@@ -178,35 +189,30 @@ async def switch_schedule(
     wiring: Wiring,
     name: ScheduleName,
     switch: ScheduleSwitch,
-    *,
-    fields: dict[str, Any],
+    answer: SwitchAnswer,
     warn: Callable[[str], None] = ignore,
-) -> str:
-    """Pause or resume a schedule, and return the id under which that is recorded for auditors.
-
-    `fields` of the JSON are filled in as they become known, and are recorded.
-    """
-    fields["schedule"] = schedule_id = find_schedule_id(wiring.settings, name)
+) -> None:
+    """Pause or resume a schedule. The answer is filled in, and recorded for auditors."""
+    answer.schedule = schedule_id = find_schedule_id(wiring.settings, name)
     async with open_operations(wiring.settings, warn) as operations:
         check_switch(
             switch, require_schedule(schedule_id, await read_schedule_status(operations.client, schedule_id))
         )
     ticket = Ticket(make_operation_id(f"schedule-{switch.verb}"), 1, 1, switch.verb, switch.actor)
-    fields.update(operation=ticket.operation, note=switch.note)
+    answer.operation, answer.note = ticket.operation, switch.note
 
     async def send_switch() -> str:
         # This connection turns the server's errors into those of Quorate before they are recorded.
         async with open_operations(wiring.settings, warn) as operations:
             handle = operations.client.get_schedule_handle(schedule_id)
             await (handle.pause if switch.is_pause else handle.unpause)(note=switch.note)
-        fields["paused"] = switch.is_pause
+        answer.paused = switch.is_pause
         return switch.note
 
     words = ("schedule", switch.verb, schedule_id, "--note", switch.note)
     await record_server_call(
-        wiring, ticket, words, send_switch, cluster=name.cluster, outcome=f"{switch.verb}d", fields=fields
+        wiring, ticket, words, send_switch, cluster=name.cluster, outcome=f"{switch.verb}d", fields=answer
     )
-    return ticket.operation
 
 
 async def record_server_call(
@@ -217,7 +223,7 @@ async def record_server_call(
     *,
     cluster: str,
     outcome: str,
-    fields: dict[str, Any],
+    fields: Answer | dict[str, Any],
 ) -> None:
     """Make a call to the server, and record it as an operation of its own with a sealed audit trail."""
     loop = asyncio.get_running_loop()

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
 
 from activities.adapters.downloads import DOWNLOAD_BYTES_MAX, download_file
 from activities.adapters.local.release_files import unpack_programs
@@ -27,10 +26,23 @@ from quorate.remote.command import Node, Ticket, build_node
 from worker.runtime.proxies import find_proxy
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
+from worker.service.json.answer import Answer, ErrorAnswer
 from worker.service.records.record_lookup import record_outcome
 from worker.service.setup.files import map_file_errors
 
 OFFLINE_ADVICE = advise("page", "restore-tool", comment="says how to use a mirror or a file")
+
+
+class FetchedRelease(Answer, heading="quorate fetch-etcd"):
+    operation: str
+    cluster: str
+    archives: list[dict[str, str]]
+    """Each archive with its `source`, `sha256` and `architecture`."""
+    programs: str
+    """The directory that has received the programs, if any."""
+    findings: list[str]
+    """Each place that has not received them, with the reason."""
+    error: ErrorAnswer | None = None
 
 
 def survey_tools(wiring: Wiring, cluster: str) -> ClusterState:
@@ -49,11 +61,11 @@ def fetch_release(
     source: ReleaseSource,
     *,
     actor: str,
-    fields: dict[str, Any],
+    answer: FetchedRelease,
     report: Callable[[str], None],
     seen: ClusterState | None = None,
 ) -> None:
-    """Fetch an archive for each architecture of the nodes, in this process. `fields` gets the result."""
+    """Fetch an archive for each architecture of the nodes, in this process. Fill in and record the answer."""
     settings, seen = wiring.settings.get_cluster(cluster), seen or survey_tools(wiring, cluster)
     nodes = {
         seen.reachable[each.name].architecture: build_node(cluster, settings, each)
@@ -66,9 +78,9 @@ def fetch_release(
         unknown = f"no node and no backup tells the version of etcd; {hint}" if nodes else "no node answers"
         raise Unreachable(f"{unknown}; nothing was fetched", next=advise("doctor", cluster))
     ticket = Ticket(make_operation_id("fetch"), 1, 1, "fetch", actor)
-    fields.update(operation=ticket.operation, cluster=cluster, archives=[], findings=[])
-    with record_outcome(wiring, ticket.operation, "fetched", fields), TemporaryDirectory() as directory:
-        fetch = ReleaseFetch(wiring, source, ticket, fields)
+    answer.update(operation=ticket.operation, cluster=cluster, archives=[], findings=[])
+    with record_outcome(wiring, ticket.operation, "fetched", answer), TemporaryDirectory() as directory:
+        fetch = ReleaseFetch(wiring, source, ticket, answer)
         for architecture, node in nodes.items():
             archive, copy = PublishedArchive(version, architecture), Path(directory) / architecture
             report(f"fetching {archive.find_location(source)}")
@@ -81,7 +93,7 @@ class ReleaseFetch:
     wiring: Wiring
     source: ReleaseSource
     ticket: Ticket
-    fields: dict[str, Any]
+    answer: FetchedRelease
 
     def copy_archive(self, archive: PublishedArchive, copy: Path) -> None:
         """Copy the archive, also a local one, so that it cannot change after its checksum was compared."""
@@ -97,7 +109,7 @@ class ReleaseFetch:
             copy.write_bytes(content)
         if (sha256 := self.wiring.releases.hash_archive(str(copy))) not in wanted:
             raise Corrupt(f"{location} has the SHA-256 {sha256}, not {' or '.join(wanted)}; it was not used")
-        self.fields["archives"].append({"source": location, "sha256": sha256, "architecture": archive.architecture})
+        self.answer.archives.append({"source": location, "sha256": sha256, "architecture": archive.architecture})
 
     def keep_programs(self, archive: PublishedArchive, copy: str, node: Node) -> None:
         """Try the restore tool on a node, and keep it and etcd. In an incident, `etcd.programs` alone is enough."""
@@ -127,7 +139,7 @@ class ReleaseFetch:
                 errors[place] = error
         if len(errors) == len(places):
             raise errors["the store"]
-        self.fields["findings"] += [f"{place} has not got the programs: {error}" for place, error in errors.items()]
+        self.answer.findings += [f"{place} has not got the programs: {error}" for place, error in errors.items()]
 
     def _store_etcd(self, store: ObjectStore, copy: str, etcd: ImageProgram) -> None:
         releases = self.wiring.releases
@@ -138,7 +150,7 @@ class ReleaseFetch:
     def _choose_directory(self, cluster: str) -> str:
         """Return `etcd.programs`, unless it is an archive, or has an etcd that another cluster may need."""
         entries = self.wiring.settings.inventory.clusters
-        if not (directory := entries[cluster].etcd.programs) or self.fields.get("programs"):
+        if not (directory := entries[cluster].etcd.programs) or self.answer.programs:
             return ""
         is_shared = sum(each.etcd.programs == directory for each in entries.values()) > 1
         return (
@@ -151,7 +163,7 @@ class ReleaseFetch:
         self.wiring.record_action(
             self.ticket, "local", ("unpack", directory), lambda: unpack_programs(copy, directory)
         )
-        self.fields["programs"] = directory
+        self.answer.programs = directory
 
 
 def read_url(url: str) -> bytes:

@@ -1,7 +1,6 @@
 """Offer to fetch etcd's release for a cluster whose nodes have no restore tool."""
 
 from dataclasses import replace
-from typing import Any
 
 from quorate.discovery.etcd_settings import find_own_restore_tool
 from quorate.errors import QuorateError
@@ -11,7 +10,7 @@ from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.setup.dialog import SetupDialog
 from worker.service.setup.discovery import InitOptions, InitResult
-from worker.service.setup.etcd_fetch import fetch_release, survey_tools
+from worker.service.setup.etcd_fetch import FetchedRelease, fetch_release, survey_tools
 
 QUESTION = f"A restore needs etcdutl, which the nodes lack. Download etcd's release from {PUBLISHED_URL}?"
 
@@ -29,7 +28,7 @@ def provide_restore_tool(
     )
     if options.plan is None or not cluster.is_managed("restore") or not may_lack_tool:
         return result
-    fields: dict[str, Any] = {}
+    fetched = FetchedRelease.build_empty()
     warning = f"Without etcdutl a restore is refused. `quorate fetch-etcd {name}` downloads it; {OFFLINE_HINT}."
     try:
         seen = survey_tools(wiring, name)
@@ -39,10 +38,10 @@ def provide_restore_tool(
             if not (is_useful and dialog.may_ask and dialog.ask_yes(QUESTION)):
                 return replace(result, notes=(*result.notes, warning)) if is_missing else result
         source = source or ReleaseSource()
-        fetch_release(wiring, name, source, actor=actor, fields=fields, report=dialog.show_notice, seen=seen)
+        fetch_release(wiring, name, source, actor=actor, answer=fetched, report=dialog.show_notice, seen=seen)
     except QuorateError as error:
         return replace(result, findings=(*result.findings, f"The release was not fetched: {error}. {warning}"))
     finally:
         wiring.hosts.close()
-    notes = (f"The restore tool is from {each['source']}." for each in fields["archives"])
-    return replace(result, notes=(*result.notes, *notes), findings=(*result.findings, *fields["findings"]))
+    notes = (f"The restore tool is from {each['source']}." for each in fetched.archives)
+    return replace(result, notes=(*result.notes, *notes), findings=(*result.findings, *fetched.findings))
