@@ -118,17 +118,19 @@ def test_doctor_runs_restore_tool_of_image_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("message", "reference", "following"),
+    ("ends_soon", "reference", "following"),
     [
-        ("valid until 2026-01-01", "file:/pki/client.crt", "quorate rotate-certificates demo"),
-        ("valid until 2026-01-01", "env:CLIENT", "by hand"),
-        ("no such file", "file:/pki/client.crt", "by hand"),
+        (True, "file:/pki/client.crt", "quorate rotate-certificates demo"),
+        (True, "env:CLIENT", "by hand"),
+        (False, "file:/pki/client.crt", "by hand"),
     ],
 )
 def test_doctor_names_rotation_for_certificate_in_file_that_ends_soon(
-    message: str, reference: str, following: str
+    ends_soon: bool, reference: str, following: str
 ) -> None:
-    check = DoctorCheck("certificate", "demo cert", ok=False, evidence=message, advice=Advice("by hand"))
+    check = DoctorCheck(
+        "certificate", "demo cert", ok=False, evidence="", advice=Advice("by hand"), ends_soon=ends_soon
+    )
     assert str(advise_rotation(check, reference, Advice("quorate rotate-certificates demo")).advice) == following
 
 

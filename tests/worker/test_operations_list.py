@@ -57,7 +57,6 @@ def running(name: str, **more: object) -> OperationStatus:
 def test_operations_ls_shows_time_person_and_duration() -> None:
     name = operation("backup")
     (listed,) = build_operation_rows([record(name, outcome="verified", snapshot="demo/1")], (), ())
-    row = listed.to_json()
     assert format_operation_cells(listed) == [
         name,
         "demo",

@@ -36,6 +36,7 @@ class DoctorCheck:
     is_note: bool = False  # it passes, but shows a risk
     is_warning: bool = False  # a note that a person should act on
     additions: tuple[InventoryLine, ...] = ()
+    ends_soon: bool = False  # it fails because a certificate has expired, or will soon
 
     @property
     def state(self) -> str:

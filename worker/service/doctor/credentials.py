@@ -17,7 +17,6 @@ from worker.service.doctor.kubernetes import check_etcd_pin, describe_api_rights
 
 FOR_EVER = 2**64 - 1
 EXPIRY = timedelta(days=14)
-VALID_UNTIL = "valid until "
 RENEW = "issue a new certificate and replace the file"
 
 
@@ -41,8 +40,7 @@ def check_certificates(wiring: Wiring, name: str, cluster: Cluster) -> Iterator[
 
 def advise_rotation(check: DoctorCheck, reference: str, renewal: Advice) -> DoctorCheck:
     """Advise the renewal of Quorate's own certificates, if one in a file ends soon."""
-    ends_soon = not check.ok and check.evidence.startswith(VALID_UNTIL) and reference.startswith("file:")
-    return replace(check, advice=renewal) if ends_soon else check
+    return replace(check, advice=renewal) if check.ends_soon and reference.startswith("file:") else check
 
 
 def check_api_servers(wiring: Wiring, name: str, cluster: Cluster, urls: tuple[str, ...]) -> Iterator[DoctorCheck]:
@@ -80,7 +78,7 @@ def check_kubeconfig(wiring: Wiring, subject: str, reference: str) -> DoctorChec
     except QuorateError as error:
         return DoctorCheck("certificate", subject, ok=False, evidence=str(error), advice=remedy)
     if kubeconfig.certificate:
-        return check_certificate_expiry(subject, reference, kubeconfig.certificate.data)
+        return check_certificate_expiry(subject, reference, kubeconfig.certificate.data, is_embedded=True)
     if (expires_at := read_token_expiry(kubeconfig.token.data)) is None:
         return DoctorCheck(
             "certificate", subject, ok=True, evidence="it uses a token that names no expiry date", is_note=True
@@ -96,7 +94,8 @@ def check_kubeconfig(wiring: Wiring, subject: str, reference: str) -> DoctorChec
     )
 
 
-def check_certificate_expiry(subject: str, reference: str, pem: bytes) -> DoctorCheck:
+def check_certificate_expiry(subject: str, reference: str, pem: bytes, *, is_embedded: bool = False) -> DoctorCheck:
+    """Check the last day of a certificate. `openssl` cannot show one that is embedded in a kubeconfig."""
     from cryptography import x509
 
     try:
@@ -110,11 +109,16 @@ def check_certificate_expiry(subject: str, reference: str, pem: bytes) -> Doctor
     )
     remedy = (
         show_certificate
-        if reference.startswith("file:") and not subject.endswith("kubeconfig")
+        if reference.startswith("file:") and not is_embedded
         else advise_editing_inventory(f"{RENEW}: {reference}")
     )
     return DoctorCheck(
-        "certificate", subject, ok=ok, evidence=f"{VALID_UNTIL}{until:%Y-%m-%d}", advice=NO_ADVICE if ok else remedy
+        "certificate",
+        subject,
+        ok=ok,
+        evidence=f"valid until {until:%Y-%m-%d}",
+        advice=NO_ADVICE if ok else remedy,
+        ends_soon=not ok,
     )
 
 

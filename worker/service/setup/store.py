@@ -186,7 +186,10 @@ def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
         raise BadInput(f"the inventory has no store {flags.address!r}; it has: {', '.join(stores)}; nothing was done")
     if is_azure_address(flags.address):
         return build_azure_store(flags, stores)
-    settings = build_s3_settings(flags) if is_s3_address(flags.address) else build_directory_settings(flags.address)
+    if is_s3_address(flags.address):
+        settings = build_s3_settings(flags)
+    else:
+        settings = Store(directory=str(expand_path(parse_directory_address(flags.address))))
     if name := find_same_store(settings, stores):
         return ChosenStore(name, stores[name], is_new=False)
     if not is_s3_address(flags.address):
@@ -212,10 +215,6 @@ def build_azure_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenS
     keys = read_azure_secret(os.environ)
     note = describe_sas_end(keys.get("sas", ""))
     return replace(store, keys=keys, note=note)
-
-
-def build_directory_settings(address: str) -> Store:
-    return Store(directory=str(expand_path(parse_directory_address(address))))
 
 
 def build_s3_settings(flags: StoreFlags) -> Store:
