@@ -116,7 +116,7 @@ def report_error(error: QuorateError, cli: CliContext, *, json: bool) -> None:
     """Print the error: one JSON object for scripts; the message and the next command for people."""
     from worker.cli.common.output import print_json, print_warning
     from worker.cli.views.terminal import format_error_lines
-    from worker.service.json.answer import build_error_answer
+    from worker.service.answer import build_error_answer
 
     if json:
         print_json({"error": build_error_answer(error).to_json(cli.format_advice)})

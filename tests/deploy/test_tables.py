@@ -11,7 +11,7 @@ from docs.tools.tables.json_fields import Field, JsonObject, format_section, rea
 from docs.tools.tables.markdown import format_block, format_table, replace_blocks
 from docs.tools.tables.pages import TABLES_BY_PAGE, render_page
 from quorate.inventory.file_schema import build_schema
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.service.json.plans import GateAnswer
 
 GATE = read_section(GateAnswer)

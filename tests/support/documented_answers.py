@@ -9,7 +9,7 @@ from typing import Any
 from docs.tools.tables.commands import list_named_commands
 from docs.tools.tables.json_fields import SECTIONS_BY_BLOCK, Field, JsonObject, format_inner_prefix, read_section
 from tests.support.repository import ROOT
-from worker.service.json.shared import CommonFields
+from worker.service.shared_answers import CommonFields
 
 EXIT_PARAGRAPH = re.compile(r"^The exit code is .+$", re.MULTILINE)
 EXIT_CODE = re.compile(r"\b(\d+) (?:if|after|whatever) ")

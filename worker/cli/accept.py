@@ -7,7 +7,7 @@ import typer
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 
 
 class Acceptance(Answer, heading="quorate accept"):

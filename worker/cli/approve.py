@@ -12,8 +12,8 @@ from worker.cli.common.operation_query import run_steering_command, send_to_oper
 from worker.cli.common.options import ActorOption, OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_document, print_json, print_text, print_warning
 from worker.cli.views.open_operation import format_approval
+from worker.service.answer import ABSENT
 from worker.service.inputs import get_actor
-from worker.service.json.answer import ABSENT
 from worker.service.json.open_operation import DecisionAnswer, build_approval_answer
 from worker.service.operations.open_operation import advise_while_unapproved, needs_passkey
 

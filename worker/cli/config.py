@@ -10,7 +10,7 @@ import typer
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_warning
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 
 app = typer.Typer(help="Check and show the inventory file.", no_args_is_help=True, rich_markup_mode=None)
 

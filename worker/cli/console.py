@@ -10,8 +10,8 @@ import typer
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_warning
+from worker.service.answer import Answer, ErrorAnswer
 from worker.service.inputs import get_actor
-from worker.service.json.answer import Answer, ErrorAnswer
 
 if TYPE_CHECKING:
     from worker.service.console.access import ConsoleLink

@@ -11,9 +11,9 @@ from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm
 from worker.cli.views.kit import render_kit_check, render_kit_export
+from worker.service.answer import Answer
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import parse_duration_option
-from worker.service.json.answer import Answer
 
 app = typer.Typer(help="Make a kit for recovery from an empty machine.", no_args_is_help=True, rich_markup_mode=None)
 

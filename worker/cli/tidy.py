@@ -14,8 +14,8 @@ from worker.cli.common.follow import print_result
 from worker.cli.common.operation_options import OVERRIDE_PARAMETERS, SharedOptions, add_shared_options
 from worker.cli.common.options import ClusterName
 from worker.cli.views.terminal import format_next
+from worker.service.answer import Answer
 from worker.service.inputs import parse_duration_option
-from worker.service.json.answer import Answer
 from worker.service.json.results import ChangeAnswer
 from worker.service.requester import check_confirmed_name
 

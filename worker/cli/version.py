@@ -7,7 +7,7 @@ import typer
 from worker.cli.common.context import CliContext
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 
 
 class VersionAnswer(Answer, heading="quorate version"):

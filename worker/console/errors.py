@@ -13,7 +13,7 @@ from temporalio.service import RPCError
 from quorate.advice import advise
 from quorate.errors import BadInput, Denied, Missing, QuorateError, StillRunning, Unreachable
 from worker.console.request import ConsoleRequest
-from worker.service.json.answer import build_error_answer
+from worker.service.answer import build_error_answer
 
 JSON_SUFFIX = ".json"
 STATUS_BY_ERROR = ((Missing, 404), (BadInput, 400), (Unreachable, 503), (StillRunning, 503))  # any other is 409

@@ -7,7 +7,7 @@ from enum import StrEnum
 from starlette.responses import Response
 
 from worker.console.request import ConsoleRequest
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 
 Handler = Callable[[ConsoleRequest], Awaitable[Response]]
 

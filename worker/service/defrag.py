@@ -14,8 +14,8 @@ from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.etcd.membership import order_leader_last
 from quorate.remote.command import Ticket
 from worker.runtime.wiring import Wiring
+from worker.service.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.operations.plan_and_run import has_free_daemon
 from worker.service.records.record_lookup import record_outcome
 from worker.state.follower_states import read_follower_states

@@ -12,8 +12,8 @@ from quorate.remote.command import JUMP_HOST_PREFIX, Node, Ticket, get_node_argu
 from quorate.sandbox.etcd_server import build_sandbox_node
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
+from worker.service.answer import Answer
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import Answer
 from worker.service.records.record_lookup import record_outcome
 
 MACHINES_AT_ONCE = 16

@@ -14,8 +14,8 @@ from quorate.inventory.backup_policy import Backup
 from quorate.ports import Cipher
 from worker.key_checks import SAMPLE, can_decrypt_sample
 from worker.runtime.wiring import Wiring
+from worker.service.answer import NOT_IN_JSON, Answer, ErrorAnswer
 from worker.service.backups.lookup import find_snapshot, list_counting_backups, read_backup_index
-from worker.service.json.answer import NOT_IN_JSON, Answer, ErrorAnswer
 from worker.service.setup.keys import AgeKey
 
 

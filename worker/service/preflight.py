@@ -12,8 +12,8 @@ from quorate.remote.command import Ticket
 from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, add_machines
 from quorate.rolling.speed_limits import SpeedFigure
 from worker.runtime.wiring import Wiring
+from worker.service.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.operations.plans import describe_gates
 from worker.service.records.record_lookup import record_outcome
 from worker.service.requester import check_gates

@@ -1,4 +1,4 @@
-"""The sections of the JSON reference, from the types of the answers (worker/service/json/answer.py)."""
+"""The sections of the JSON reference, from the types of the answers (worker/service/answer.py)."""
 
 import ast
 import inspect
@@ -13,7 +13,8 @@ from typing import Any, NamedTuple, get_args, get_origin
 from docs.tools.tables.markdown import REFERENCE, format_names, format_table, make_links_relative
 from quorate.advice import Advice
 from worker.cli import accept, config, console, kit, tidy, version
-from worker.service import defrag, host_keys, keys, preflight
+from worker.service import defrag, host_keys, keys, preflight, shared_answers
+from worker.service.answer import NOT_IN_JSON, Answer
 from worker.service.backups import extract, protect, verify
 from worker.service.json import (
     audit,
@@ -32,10 +33,8 @@ from worker.service.json import (
     reports,
     results,
     schedules,
-    shared,
     undelete,
 )
-from worker.service.json.answer import NOT_IN_JSON, Answer
 from worker.service.schedules import schedule_actions
 from worker.service.setup import etcd_fetch
 
@@ -47,7 +46,7 @@ JSON_TYPES: dict[object, str] = {
     float: "number",
     bool: "boolean",
 }
-STANDARD_TYPES = (shared.CommonFields, shared.StandardFields)
+STANDARD_TYPES = (shared_answers.CommonFields, shared_answers.StandardFields)
 
 
 class Field(NamedTuple):
@@ -134,15 +133,15 @@ STANDARD_FIELDS = frozenset(field for section in STANDARD_SECTIONS for field in 
 SECTIONS_BY_BLOCK: dict[str, Sequence[JsonObject]] = {
     "shared objects": (
         *STANDARD_SECTIONS,
-        read_section(shared.FindingAnswer),
-        read_section(shared.WayAnswer),
+        read_section(shared_answers.FindingAnswer),
+        read_section(shared_answers.WayAnswer),
         read_section(plans.GateAnswer),
         read_section(overview.ClusterFigures),
         read_section(overview.BackupSummary),
         read_section(open_operation.RunningOperation),
         read_section(open_operation.ApprovalAnswer),
         read_section(results.ChangeAnswer),
-        read_section(shared.MomentAnswer),
+        read_section(shared_answers.MomentAnswer),
         read_section(plans.PlanAnswer),
         read_section(schedules.RunAnswer),
         read_section(backups.ProofAnswer),

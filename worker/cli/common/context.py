@@ -16,7 +16,7 @@ from worker.cli.common.moment_options import MOMENT_PARAMETERS, find_offered_rev
 from worker.cli.common.output import OutputForm, get_colours, print_json, print_text, print_warning
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.terminal import get_columns
-from worker.service.json.answer import Answer, build_error_answer, convert_field
+from worker.service.answer import Answer, build_error_answer, convert_field
 from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings
 

@@ -8,7 +8,7 @@ import typer
 from quorate.advice import NO_ADVICE, Advice
 from worker.cli.common.context import CliContext
 from worker.cli.views.terminal import format_next
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the plan and stop. Nothing is changed, and no question is asked.")

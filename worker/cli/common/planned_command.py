@@ -31,10 +31,10 @@ from worker.cli.views.plan import render_plan
 from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
 from worker.runtime.daemon_service import may_start_daemon
+from worker.service.answer import ErrorAnswer
 from worker.service.daemon.start import ensure_daemon
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import parse_duration_option
-from worker.service.json.answer import ErrorAnswer
 from worker.service.json.plans import GateAnswer, build_dry_run_plan
 from worker.service.json.results import ChangeAnswer
 from worker.service.operations.plan_and_run import (

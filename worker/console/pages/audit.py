@@ -13,7 +13,7 @@ from worker.console.operation_view import format_operation_title
 from worker.console.pages.operation import require_record
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.service.json.audit import build_trail_answer
 from worker.service.records.audit_trail import TrailVerification, parse_audit_records, verify_record, verify_trail
 from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe_intact_trail

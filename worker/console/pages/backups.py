@@ -18,11 +18,11 @@ from worker.console.lists import read_choice, read_number, select_page
 from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page
+from worker.service.answer import Answer
 from worker.service.backups.requests import prepare_backup, prepare_proof
 from worker.service.backups.restore_point import RestorePoint, choose_named_backup
 from worker.service.backups.timeline import BACKUP_FILTERS, ListedBurst, LogCoverage, StoredBackups
 from worker.service.backups.timeline_reader import TimelineReader
-from worker.service.json.answer import Answer
 from worker.service.json.backups import build_backup_list_answer
 from worker.service.server_query import ignore
 

@@ -20,9 +20,9 @@ from worker.console.pages.backups import find_backup_refusal
 from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
+from worker.service.answer import Answer
 from worker.service.health.cluster_health import ClusterHealth
 from worker.service.health.cluster_summary import ClusterSummary, NewestBackup
-from worker.service.json.answer import Answer
 from worker.service.json.health import read_recent_inspection
 from worker.service.text import health as health_text
 from worker.service.text.remedies import describe_remedy

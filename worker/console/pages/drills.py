@@ -11,8 +11,8 @@ from quorate.engine.recovery_times import DrillVerdict
 from worker.console.lists import read_choice, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
+from worker.service.answer import Answer
 from worker.service.console.record_selection import require_records
-from worker.service.json.answer import Answer
 from worker.service.json.drills import DueDrills, build_drill_list, build_last_drills
 from worker.service.operations.drills import read_shipped_scenarios
 

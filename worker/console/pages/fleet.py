@@ -13,10 +13,10 @@ from worker.console.operation_view import format_operation_title
 from worker.console.rendering import render_live_duration
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
+from worker.service.answer import Answer
 from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary
 from worker.service.health.fleet import Fleet, FleetFilter, parse_fleet_filter
 from worker.service.health.overview import build_fleet_overview
-from worker.service.json.answer import Answer
 from worker.service.json.overview import build_status_answer
 
 CLUSTERS_SHOWN = 100

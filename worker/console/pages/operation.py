@@ -14,8 +14,8 @@ from worker.console.pages.steering import build_steering_values
 from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
+from worker.service.answer import Answer
 from worker.service.console.operation_detail import OperationDetail
-from worker.service.json.answer import Answer
 from worker.service.json.operations import build_operation_answer
 from worker.service.records.reports import build_sealed_report
 from worker.state.operation_record import OperationRecord

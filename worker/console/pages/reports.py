@@ -14,6 +14,7 @@ from worker.console.charts.recovery_plot import RecoveryPlot, build_recovery_plo
 from worker.console.lists import read_choice, read_number, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
+from worker.service.answer import Answer
 from worker.service.console.record_selection import (
     ALL_KINDS,
     FIRST_DAY,
@@ -25,7 +26,6 @@ from worker.service.console.record_selection import (
     require_records,
     select_records,
 )
-from worker.service.json.answer import Answer
 from worker.service.json.operations import build_operation_list_answer, build_record_row
 from worker.service.operations.operations_list import list_operations
 from worker.service.records.operation_history import FinishedOperation

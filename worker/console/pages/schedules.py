@@ -15,8 +15,8 @@ from quorate.schedule.temporal_names import parse_schedule_cluster
 from worker.console.lists import read_choice, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page
+from worker.service.answer import Answer
 from worker.service.console.safe_runs import list_safe_schedules, trigger_safe_run
-from worker.service.json.answer import Answer
 from worker.service.json.schedules import build_schedule_list
 from worker.service.schedules.schedule_actions import (
     ScheduleEntry,

@@ -20,14 +20,14 @@ from quorate.runbooks.extract import EXTRACT_VERB, ApplyCommands, advise_apply, 
 from quorate.runbooks.prove import ProveRequest, build_reading_request
 from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
+from worker.service.answer import Answer, ErrorAnswer
 from worker.service.backups.lookup import read_backup_index
 from worker.service.backups.moment_lookup import find_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.pull import map_write_errors
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import Answer, ErrorAnswer
-from worker.service.json.shared import MomentAnswer, build_moment_answer
 from worker.service.records.record_lookup import record_outcome
+from worker.service.shared_answers import MomentAnswer, build_moment_answer
 
 EXTRACTED = "extracted"
 EXTRACT_TITLES = {

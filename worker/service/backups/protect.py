@@ -13,9 +13,9 @@ from quorate.errors import BadInput, QuorateError
 from quorate.remote.command import Ticket
 from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
+from worker.service.answer import Answer, ErrorAnswer
 from worker.service.backups.lookup import find_snapshot, list_holding_stores, read_marks
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import Answer, ErrorAnswer
 from worker.service.records.record_lookup import record_outcome
 
 

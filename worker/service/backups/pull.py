@@ -16,11 +16,11 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
 from quorate.restore.by_hand import RestoreByHand, plan_restore_by_hand
 from worker.runtime.wiring import Wiring
+from worker.service.answer import ABSENT
 from worker.service.backups.moment_lookup import open_snapshot_at
 from worker.service.backups.progress import Progress
 from worker.service.backups.verify import CheckedSnapshot, find_trusted_snapshot
-from worker.service.json.answer import ABSENT
-from worker.service.json.shared import build_moment_answer
+from worker.service.shared_answers import build_moment_answer
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,12 +14,12 @@ from quorate.remote.command import Ticket
 from quorate.restore.by_hand import RestoreByHand
 from quorate.text.control_characters import show_on_one_line
 from worker.runtime.wiring import Wiring
+from worker.service.answer import ABSENT, Answer
 from worker.service.backups.lookup import find_distrust, list_holding_stores, read_marks
 from worker.service.backups.moment_lookup import find_snapshot_at, open_snapshot_at
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import ABSENT, Answer
-from worker.service.json.shared import MomentAnswer, build_moment_answer
 from worker.service.records.record_lookup import record_outcome
+from worker.service.shared_answers import MomentAnswer, build_moment_answer
 
 
 class CheckedSnapshot(Answer, heading="quorate snapshots pull"):

@@ -1,1 +1,1 @@
-"""The public JSON: the type `Answer`, and the answers that are converted from the values of several modules."""
+"""The answers that are converted from the values of the services. `answer.py` has their base."""

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.service.records.audit_trail import parse_audit_records
 from worker.state.operation_record import OperationRecord
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.service.json.results import ResultAnswer
 
 if TYPE_CHECKING:

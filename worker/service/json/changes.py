@@ -7,8 +7,8 @@ from quorate.advice import Advice
 from quorate.continuous.actions import Action, list_actions
 from quorate.continuous.bursts import Burst
 from quorate.continuous.object_keys import decode_key, name_key
+from worker.service.answer import Answer
 from worker.service.changes import ChangeList
-from worker.service.json.answer import Answer
 
 
 class GroupCount(Answer):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from worker.runtime.daemon_status import DaemonState
 from worker.runtime.first_backup_status import FirstBackup
-from worker.service.json.answer import ABSENT, Answer, ErrorAnswer
+from worker.service.answer import ABSENT, Answer, ErrorAnswer
 
 
 class FirstBackupAnswer(Answer):

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from quorate.advice import Advice
+from worker.service.answer import Answer
 from worker.service.doctor.check import DoctorCheck, InventoryLine
-from worker.service.json.answer import Answer
 
 
 class CheckAnswer(Answer):

@@ -5,7 +5,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from worker.service.json.answer import ABSENT, Answer, ErrorAnswer
+from worker.service.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.json.results import ResultAnswer
 
 if TYPE_CHECKING:

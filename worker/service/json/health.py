@@ -9,12 +9,12 @@ from typing import Any
 from quorate.advice import advise
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions
 from quorate.errors import NoAnswer, Unreachable
+from worker.service.answer import ABSENT, Answer, to_json_value
 from worker.service.health.cluster_health import ClusterHealth, get_process_state, summarize_health
 from worker.service.health.cluster_summary import ClusterSummary
 from worker.service.health.fleet import FleetSource
-from worker.service.json.answer import ABSENT, Answer, to_json_value
 from worker.service.json.overview import BackupSummary, ClusterFigures, build_backup_summary, build_cluster_figures
-from worker.service.json.shared import FindingAnswer, build_finding_answer
+from worker.service.shared_answers import FindingAnswer, build_finding_answer
 
 RECENT_S = 10.0
 SURVEY_WAIT_S = 8.0

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from quorate.advice import Advice
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.service.setup.discovery import InitOptions, InitResult
 from worker.service.setup.findings import list_findings, list_notes
 

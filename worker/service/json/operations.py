@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from quorate.text.times import format_iso_time
-from worker.service.json.answer import ABSENT, Answer
+from worker.service.answer import ABSENT, Answer
 from worker.service.json.open_operation import RunningOperation, build_running_operation
 from worker.service.operations.operations_list import OperationList, read_time_span
 from worker.service.records.record_lookup import compute_plan_digest

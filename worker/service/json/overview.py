@@ -4,11 +4,11 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from worker.service.answer import Answer, to_json_value
 from worker.service.health.cluster_summary import ClusterSummary, NewestBackup
 from worker.service.health.overview import Overview
-from worker.service.json.answer import Answer, to_json_value
 from worker.service.json.open_operation import RunningOperation, build_running_operation
-from worker.service.json.shared import FindingAnswer, build_finding_answer
+from worker.service.shared_answers import FindingAnswer, build_finding_answer
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest

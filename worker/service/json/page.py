@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.service.page_index import PageIndex, get_page_name
 
 

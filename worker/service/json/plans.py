@@ -5,9 +5,9 @@ from typing import Any
 
 from quorate.engine.member_scans import describe_scans
 from quorate.engine.plan import Plan
-from worker.service.json.answer import ABSENT, Answer
-from worker.service.json.shared import MomentAnswer, WayAnswer, build_moment_answer
+from worker.service.answer import ABSENT, Answer
 from worker.service.operations.plans import list_step_hosts
+from worker.service.shared_answers import MomentAnswer, WayAnswer, build_moment_answer
 
 
 class GateAnswer(Answer, heading="A gate"):

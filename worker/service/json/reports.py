@@ -9,7 +9,7 @@ from quorate.report.document import ComparedOperation
 from quorate.report.seal import SealedReport
 from quorate.report.trends import OperationTrend
 from quorate.ssh_signatures import format_fingerprint
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.service.records.reports import ClusterTrends
 
 

@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import AdviceFormat, decode_advice
 from quorate.runbooks import get_result_runbook, get_runbook
-from worker.service.json.answer import ABSENT, Answer, ErrorAnswer, to_json_value
+from worker.service.answer import ABSENT, Answer, ErrorAnswer, to_json_value
 from worker.service.json.open_operation import StepAnswer
-from worker.service.json.shared import MomentAnswer, build_moment_answer
 from worker.service.records.results import advise_after_failure, is_operation_result, is_restore
+from worker.service.shared_answers import MomentAnswer, build_moment_answer
 
 if TYPE_CHECKING:
     from quorate.engine.runbook import RunbookResult

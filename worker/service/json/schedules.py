@@ -4,10 +4,10 @@ from collections.abc import Iterable, Sequence
 
 from quorate.advice import Advice
 from quorate.text.times import format_iso_time
-from worker.service.json.answer import Answer
-from worker.service.json.shared import FindingAnswer
+from worker.service.answer import Answer
 from worker.service.schedules.schedule_actions import ScheduleEntry
 from worker.service.schedules.schedule_status import ScheduleRun
+from worker.service.shared_answers import FindingAnswer
 
 
 class RunAnswer(Answer, heading="A scheduled run"):

@@ -9,7 +9,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.reversion import Reversion, RevertedItems
 from quorate.engine.undeletion import UndeletedObjects, Untouched
 from quorate.runbooks.undelete import UNCHANGED, get_source_revision
-from worker.service.json.answer import ABSENT, to_json_value
+from worker.service.answer import ABSENT, to_json_value
 from worker.service.json.plans import PlanAnswer, build_dry_run_plan
 from worker.service.json.results import ChangeAnswer, format_mending_commands
 

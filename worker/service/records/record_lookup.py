@@ -16,7 +16,7 @@ from quorate.errors import BadInput, Corrupt, QuorateError
 from quorate.inventory.fields import format_setting_duration
 from quorate.size_limits import join_chunks
 from worker.runtime.own_outcome import seal_outcome
-from worker.service.json.answer import Answer
+from worker.service.answer import Answer
 from worker.state.damaged_files import is_cut, repair_file
 from worker.state.operation_record import OperationRecord, read_plan
 

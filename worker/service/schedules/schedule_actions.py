@@ -24,8 +24,8 @@ from quorate.schedule.temporal_names import (
 )
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import read_ownership
+from worker.service.answer import Answer
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import Answer
 from worker.service.records.record_lookup import record_outcome
 from worker.service.schedules.drill_schedules import build_scheduled_drill
 from worker.service.schedules.schedule_status import (

@@ -25,8 +25,8 @@ from quorate.ports import ObjectStore
 from quorate.remote.command import Node, Ticket, build_node
 from worker.runtime.proxies import find_proxy
 from worker.runtime.wiring import Wiring
+from worker.service.answer import Answer, ErrorAnswer
 from worker.service.inputs import make_operation_id
-from worker.service.json.answer import Answer, ErrorAnswer
 from worker.service.records.record_lookup import record_outcome
 from worker.service.setup.files import map_file_errors
 

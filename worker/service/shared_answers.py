@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from quorate.advice import Advice
-from worker.service.json.answer import ABSENT, Answer, ErrorAnswer, to_json_value
+from worker.service.answer import ABSENT, Answer, ErrorAnswer, to_json_value
 
 if TYPE_CHECKING:
     from quorate.continuous.changes import Moment

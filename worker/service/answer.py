@@ -1,8 +1,8 @@
 """The answer of a command: one typed value, which gives its JSON, its JSON after an error, and the manual.
 
 The attributes of a subclass are the released fields, and the docstring below each is its meaning. A field without a
-docstring is a standard field (`shared.py`). A meaning is Markdown, and names a page by its path in the repository.
-`make tables` writes docs/reference/json.md from them.
+docstring is a standard field (`shared_answers.py`). A meaning is Markdown, and names a page by its path in the
+repository. `make tables` writes docs/reference/json.md from them.
 """
 
 from annotationlib import Format, get_annotations
