@@ -194,7 +194,7 @@ def test_plan_that_needs_secrets_reads_them_only_after_a_confirmation(
     monkeypatch.setattr("sys.stdin", io.StringIO(f"{typed}\n"))
     request = OperationRequest("restore-1", "demo", SETTINGS, plan().chosen.store, "ann", RestoreOptions())
     with nullcontext() if reads else pytest.raises(NotApproved):
-        plan_with_consent(CliContext(), SharedOptions(confirm=confirm), request, {}, make_plan)
+        plan_with_consent(CliContext(), SharedOptions(confirm=confirm), request, make_plan)
     assert (consents, "sudo on a records" in capsys.readouterr().err) == ([False, *[True] * reads], True)
 
 

@@ -19,7 +19,7 @@ from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import change_state
 from worker.service.health.cluster_health import ClusterHealth, summarize_health
 from worker.service.health.overview import Overview, ServerState
-from worker.service.json.overview import cluster_json
+from worker.service.json.overview import build_cluster_answer
 
 BACKUP = manifest()
 
@@ -38,7 +38,7 @@ def test_backup_from_before_a_restore_by_hand_is_shown_with_a_warning(tmp_path: 
     assert f"{BACKUP.id} has the cluster id c1, and the members have c2" in finding.evidence
     summary = summarize_health(ClusterHealth(case, (finding,)))
     assert summary.format_newest_backup(summary.surveyed_at).endswith(" ago, other id")
-    shown = cluster_json(summary, Overview((summary,), ServerState()), str)
+    shown = build_cluster_answer(summary, Overview((summary,), ServerState())).to_json()
     assert (shown["newest_backup"]["snapshot"], shown["backup_has_other_id"]) == (BACKUP.id, True)
 
 

@@ -1,1 +1,1 @@
-"""The public JSON: the objects of `-o json`, built from the values that the services return."""
+"""The answers that are converted from the values of the services. `answer.py` has their base."""
