@@ -47,6 +47,7 @@ def describe_failures(failures: dict[str, ApplicationError]) -> str:
 
 @workflow.defn(name=RUNBOOK.name)
 class Backup(LinearOperation):
+    runbook = RUNBOOK
     steps = BACKUP_STEPS
 
     @workflow.init

@@ -7,8 +7,9 @@ from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, build_reason_option
+    from quorate.engine.decisions import build_reason_option
     from quorate.errors import Refusal
+    from quorate.runbook import Runbook
     from quorate.text.released_strings import CANCELLED, encode_decision
     from workflows.decision_log import DecisionLog
 
@@ -16,7 +17,7 @@ with workflow.unsafe.imports_passed_through():
 class CancellableWork:
     """A workflow whose task `work` a person can cancel."""
 
-    kind: ClassVar[str]
+    runbook: ClassVar[Runbook]
     idle_message: ClassVar[str]  # why a cancel is refused before and after the work
 
     def __init__(self, operation: str, cluster: str) -> None:
@@ -32,7 +33,7 @@ class CancellableWork:
         self.cancelled_by, self.cancellation = actor, encode_decision(CANCELLED, actor, login=login, reason=reason)
         self.decision_log.note_decision("cancel", *build_reason_option(reason), actor=actor, login=login)
         self.work.cancel()
-        return CANCEL_EFFECT_BY_KIND[self.kind]
+        return self.runbook.cancel_effect
 
     @cancel.validator
     def validate_cancel(self, actor: str, login: str = "", reason: str = "") -> None:  # noqa: ARG002 - a validator has the parameters of its Update

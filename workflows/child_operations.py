@@ -11,6 +11,7 @@ from temporalio.workflow import ChildWorkflowCancellationType, ChildWorkflowHand
 
 with workflow.unsafe.imports_passed_through():
     from quorate.operation_ids import format_operation_id
+    from quorate.runbook_table import get_lock
     from workflows import timeouts
 
 
@@ -44,7 +45,6 @@ async def start_child_operation[T](
     attributes: tuple[str, ...],
     version: str,
     policy: ChildPolicy,
-    slot: str = "",
 ) -> ChildWorkflowHandle[Any, T]:
     """Start a child operation on the parent's queue.
 
@@ -54,7 +54,7 @@ async def start_child_operation[T](
     return await workflow.start_child_workflow(
         kind,
         request,
-        id=timeouts.get_server_names().workflow(request.cluster, slot or kind),
+        id=timeouts.get_server_names().workflow(request.cluster, get_lock(kind)),
         task_queue=workflow.info().task_queue,
         result_type=result_type,
         cancellation_type=policy.on_cancel,

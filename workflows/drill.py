@@ -76,7 +76,7 @@ SANDBOX_CHECK_REASON = "a drill is refused if its sandbox cannot be used"
 
 @workflow.defn(name=RUNBOOK.name)
 class Drill(DrillWatch):
-    kind = RUNBOOK.name
+    runbook = RUNBOOK
     idle_message = "no fault is active: the drill is starting or about to end"
 
     @workflow.init
@@ -93,7 +93,11 @@ class Drill(DrillWatch):
         try:
             await self.check_preconditions()
         except (ActivityError, ApplicationError) as error:
-            outcome = {"operation": self.request.operation, "outcome": "failed", "error": build_error_fields(error)}
+            outcome = {
+                "operation": self.request.operation,
+                "outcome": "failed",
+                "error": {"kind": get_failure_kind(error), "message": format_error(error)},
+            }
             await self.seal_record({**outcome, "environment": self.request.settings.environment})
             details = error.cause.details if isinstance(error.cause, ApplicationError) else ()  # they have the advice
             raise ApplicationError(
@@ -385,7 +389,8 @@ class Drill(DrillWatch):
     async def run_fault_step(self, number: int, stage: Stage, key: str, name: str, fault: FaultInput) -> Receipt:
         patience_s, attempts = (LIFT_S, 0) if key == "lift" else (FAULT_STEP_S, CHILD_ATTEMPTS)
         if isinstance(fault.laid, RebootedMachine) and (key == "lay" or self.has_failed_check):
-            patience_s, attempts = FAULT_STEP_S + self.recover_s * (key == "lay"), 0  # the node is silent for a while
+            silence_s = self.recover_s if key == "lay" else 0  # the node is silent for a while
+            patience_s, attempts = FAULT_STEP_S + silence_s, 0
         task = replace(fault, step=key, turn=self.take_turn())
         title = f"{stage.title}: {DRILL_STEP_BY_KEY[key].title.lower()}"
         return await self.run_step(
@@ -400,7 +405,7 @@ class Drill(DrillWatch):
 
     async def add_api_server_files(self, number: int, stage: Stage, situation: DrillSituation) -> DrillSituation:
         """Add the files of the API servers, if the stage removes some."""
-        if stage.run != "lay":
+        if not stage.abilities.restores_files:
             return situation
         task = DrillStepInput(self.request, "exposed", self.take_turn())
         title = f"{stage.title}: {API_FILES_TITLE}"
@@ -443,7 +448,3 @@ class Drill(DrillWatch):
 def get_failure_kind(error: BaseException) -> str:
     cause = error if isinstance(error, ApplicationError) else error.__cause__
     return (cause.type or "failed") if isinstance(cause, ApplicationError) else "failed"
-
-
-def build_error_fields(error: BaseException) -> dict[str, str]:
-    return {"kind": get_failure_kind(error), "message": format_error(error)}

@@ -27,11 +27,11 @@ with workflow.unsafe.imports_passed_through():
     from quorate.drill.own_checks import PASSES, OwnChecks, name_check
     from quorate.drill.targets import replace_store_endpoint
     from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
-    from quorate.engine.operation_lock import Lock
     from quorate.engine.operation_records import RecordFile
     from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions
     from quorate.engine.recovery_times import Check
     from quorate.inventory.drill_policy import NO_DRILLS
+    from quorate.runbook import Lock
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
     from quorate.runbooks.drill import (
         DRILL_STEPS,
@@ -99,13 +99,12 @@ class DrillStages(CancellableWork):
                 result_type=ScheduleSituation,
                 **timeouts.build_step_options(LOOK_STEP_S),
             )
-            match stage.run:
-                case "prove":
-                    await self.run_proof(number, stage, situation)
-                case "backup":
-                    await self.run_backup(number, stage, situation)
-                case _:
-                    await self.run_planned_operation(number, stage, victim, situation)
+            if stage.abilities.proves_backup:
+                await self.run_proof(number, stage, situation)
+            elif stage.abilities.stores_backup:
+                await self.run_backup(number, stage, situation)
+            else:
+                await self.run_planned_operation(number, stage, victim, situation)
         except WorkflowAlreadyStartedError:
             self.add_observations(stopped=f"another {stage.run} runs at the moment")
         except (ActivityError, ChildWorkflowError) as error:
@@ -115,10 +114,10 @@ class DrillStages(CancellableWork):
         self.show_step(key, "cluster", stage.title, "done")
 
     async def start_child[T](
-        self, kind: str, request: ChildRequest, result_type: type[T], situation: ScheduleSituation, slot: str = ""
+        self, kind: str, request: ChildRequest, result_type: type[T], situation: ScheduleSituation
     ) -> workflow.ChildWorkflowHandle[Any, T]:
         return await start_child_operation(
-            kind, request, result_type, situation.attributes, self.request.version, BOUND_CHILD, slot
+            kind, request, result_type, situation.attributes, self.request.version, BOUND_CHILD
         )
 
     async def run_proof(self, number: int, stage: Stage, situation: ScheduleSituation) -> None:
@@ -201,16 +200,16 @@ class DrillStages(CancellableWork):
         request = replace(
             self.request.restore, operation=self.record_new_operation(stage.run), confirmed=is_confirmed
         )
-        if stage.run == "lay":  # the bundle of a newer backup would lack the hidden files
+        if stage.abilities.restores_files:  # the bundle of a newer backup would lack the hidden files
             request = replace(request, options=LayOptions(victim, self.bundle_snapshot))
-        elif stage.run == "replace-member":
+        elif stage.abilities.replaces_member:
             request = replace(request, options=ReplacementOptions(victim, LATEST))
         elif stage.at and request.settings.backup.continuous:
             request = replace(request, options=RestoreOptions(moment=MomentChoice()))
         if stage.store == "second":
             assert self.request.second
             request = replace(request, store=self.request.second)
-        child = await self.start_child(stage.run, request, OperationResult, situation, Lock.NODES)
+        child = await self.start_child(stage.run, request, OperationResult, situation)
         approval = (
             asyncio.create_task(self.approve_operation(request.operation))
             if self.approver and not is_confirmed

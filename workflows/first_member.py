@@ -14,12 +14,12 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation_records import encode_result
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.record_layout import ADMISSION_FILE
-    from quorate.engine.runbook import Outcome
     from quorate.engine.step_results import ApiVerification, MemberChange, SourceAnswer, TakenSnapshot
     from quorate.errors import Corrupt, Refusal
     from quorate.restore import join_recovery
     from quorate.restore.first_member import AdvancedLogs, advise_next_source, compute_new_id, mark_running_members
     from quorate.restore.virtual_address import describe_api_service
+    from quorate.runbook import Outcome
     from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
     from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO, ScheduleSituation
     from workflows import timeouts

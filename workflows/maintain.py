@@ -10,7 +10,8 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_results import Compaction, Defragmentation, QuotaState
-    from quorate.runbooks.maintain import FULL_OUTCOME, RUNBOOK
+    from quorate.runbook import FULL_OUTCOME
+    from quorate.runbooks.maintain import RUNBOOK
     from quorate.runbooks.restore import RELEASE_STEP
     from workflows.rolling_operation import RollingOperation
 
@@ -18,7 +19,6 @@ with workflow.unsafe.imports_passed_through():
 @workflow.defn(name=RUNBOOK.name)
 class Maintain(RollingOperation):
     runbook = RUNBOOK
-    is_recovery = True  # from a full quota
     full_quota_finding = ""  # what fills the quota, if etcd still refuses writes
     tight_quota_finding = ""  # what fills most of it
     filled_bytes = 0  # the size of that database

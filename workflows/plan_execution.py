@@ -34,9 +34,9 @@ with workflow.unsafe.imports_passed_through():
     )
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.plan_differences import compare_plans
-    from quorate.engine.runbook import Outcome, Runbook
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.errors import Busy, NotApproved
+    from quorate.runbook import Outcome, Runbook
     from quorate.runbooks.adopt import format_undo_verb, list_step_files
     from quorate.text.released_strings import APPROVED, CANCELLED, UNDO_PREFIX, encode_decision, encode_step_title
     from workflows import timeouts

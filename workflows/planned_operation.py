@@ -2,7 +2,6 @@
 
 import asyncio
 from dataclasses import replace
-from typing import ClassVar
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
@@ -23,9 +22,9 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation_records import RecordFile, encode_plan, encode_result
     from quorate.engine.plan import Plan
     from quorate.engine.plan_differences import find_void_reason
-    from quorate.engine.runbook import Outcome
     from quorate.errors import NotApproved
     from quorate.restore.outage import describe_unsent_objects, measure_restore
+    from quorate.runbook import Outcome
     from quorate.runbooks.adopt import list_finished_steps
     from quorate.text.released_strings import ADOPTED, encode_decision, encode_step_title
     from workflows import timeouts
@@ -38,8 +37,6 @@ RECORD_BESIDE_PATCH = "without a quorum, the plan is recorded beside the first s
 
 class PlannedOperation(PlanExecution):
     """A subclass names its `runbook`, declares `run`, and overrides what its runbook adds to the result."""
-
-    is_recovery: ClassVar[bool] = True  # its steps do not wait for the look at what works before them
 
     @workflow.init
     def __init__(self, request: OperationRequest) -> None:
@@ -96,7 +93,8 @@ class PlannedOperation(PlanExecution):
             return self.build_refusal(build_operation_error(request.cluster, error))
         record = self.write_record("ledger.write", "plan.json", encode_plan(plan))
         is_approved = (request.confirmed or request.approved) and plan.chosen.people == 1  # else approvers read it
-        if self.is_recovery and not plan.had_quorum and is_approved and workflow.patched(RECORD_BESIDE_PATCH):
+        is_urgent = not (self.runbook.waits_for_look or plan.had_quorum)
+        if is_urgent and is_approved and workflow.patched(RECORD_BESIDE_PATCH):
             self.plan_record = asyncio.create_task(record)  # a distant or silent store does not prolong the outage
         else:
             await record
@@ -108,7 +106,7 @@ class PlannedOperation(PlanExecution):
             return self.build_refusal(build_not_approved(refusal))
         if self.has_waited and (failure := await self.plan_again(plan)):
             return self.build_refusal(failure)
-        if plan.had_quorum and not self.is_recovery:
+        if plan.had_quorum and self.runbook.waits_for_look:
             await self.comparison.wait_for_look()
         started_at = workflow.time()
         outcome = await self.run_steps(self.plan, self.plan.chosen.steps)

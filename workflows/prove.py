@@ -45,7 +45,7 @@ STEPS_BY_KEY = {step.key: step for step in (*PROVE_STEPS, CHECK_STEP)}
 
 @workflow.defn(name=RUNBOOK.name)
 class Prove(LinearOperation, CancellableWork):
-    kind = RUNBOOK.name
+    runbook = RUNBOOK
     idle_message = "there is nothing to remove from the sandbox: the proof is starting or about to end"
     steps = PROVE_STEPS
 
@@ -250,6 +250,7 @@ class Prove(LinearOperation, CancellableWork):
     @workflow.query
     def progress(self) -> OperationProgress:
         step = STEPS_BY_KEY[self.task.step]
+        steps = (*PROVE_STEPS, CHECK_STEP) if self.task.request.checks else PROVE_STEPS
         records = tuple(StepRecord(key, "cluster", "done") for key in self.finished_steps if key != step.key)
         return OperationProgress(
             operation=self.task.request.operation,
@@ -257,7 +258,7 @@ class Prove(LinearOperation, CancellableWork):
             cancelled_by=self.cancelled_by,
             title=step.title,
             steps=(*records, StepRecord(step.key, "cluster", "running")),
-            titles={each.key: each.title for each in (*PROVE_STEPS, *(CHECK_STEP,) * bool(self.task.request.checks))},
+            titles={each.key: each.title for each in steps},
         )
 
 

@@ -12,6 +12,7 @@ with workflow.unsafe.imports_passed_through():
 
 @workflow.defn(name=RUNBOOK.name)
 class Prune(LinearOperation):
+    runbook = RUNBOOK
     steps = PRUNE_STEPS
 
     @workflow.init

@@ -11,7 +11,6 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import HoldChoice, Plan
-    from quorate.engine.runbook import Outcome
     from quorate.engine.step_results import ClientWrites, Delivery, KeyListing, Leftover, TakenSnapshot
     from quorate.errors import Corrupt, NotApproved, Refusal
     from quorate.restore.data_locations import describe_data_locations
@@ -21,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.restore.key_listing_step import keep_approved_listing
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import close_loss_account, measure_client_outage
+    from quorate.runbook import Outcome
     from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
     from workflows.first_member import FirstMemberOperation
     from workflows.plan_execution import UNDO_CHOICES

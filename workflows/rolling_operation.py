@@ -29,7 +29,6 @@ OTHER_BACKUP_TRIES = 60
 
 
 class RollingOperation(PlannedOperation):
-    is_recovery = False
     remarks: tuple[str, ...] = ()  # findings that do not make the operation fail
 
     def is_needless(self, step: Step) -> bool:

@@ -15,7 +15,6 @@ with workflow.unsafe.imports_passed_through():
 @workflow.defn(name=RUNBOOK.name)
 class RotateCertificates(PlannedOperation):
     runbook = RUNBOOK
-    is_recovery = False
 
     @workflow.run
     async def run(self, request: OperationRequest) -> OperationResult:

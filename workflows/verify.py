@@ -19,6 +19,7 @@ with workflow.unsafe.imports_passed_through():
 
 @workflow.defn(name=RUNBOOK.name)
 class Verify(LinearOperation):
+    runbook = RUNBOOK
     steps = VERIFY_STEPS
 
     @workflow.init

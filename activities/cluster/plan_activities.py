@@ -1,9 +1,10 @@
-"""Activities that make plans. Those of freeze and tidy need more facts of a node than a survey has."""
+"""Activities that make plans. Most planners need more facts than the usual survey has."""
 
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from temporalio import activity
@@ -14,7 +15,7 @@ from activities.cluster.fresh_plans import FreshPlans
 from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.restore_survey import RestoreSurveyor
-from activities.cluster.rolling_survey import add_api_machines, read_hashes
+from activities.cluster.rolling_survey import Planner, add_api_machines, read_hashes
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.cluster.state import ClusterState
 from quorate.converge import Clock
@@ -25,7 +26,7 @@ from quorate.engine.exposed_secrets import name_exposed_secrets
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions, TidyOptions
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import Runbook
+from quorate.engine.procedure import load_procedure
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.models import Cluster
@@ -44,14 +45,12 @@ from quorate.ports import RemoteNodes, SecretResolver
 from quorate.remote.command import Command, Node, build_node
 from quorate.remote.sudo_log import require_sudo_consent
 from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate
-from quorate.runbooks import freeze, lay, maintain, replace_member, rotate_certificates, thaw, tidy
+from quorate.runbook import Runbook, Survey
+from quorate.runbooks import lay, maintain, replace_member, rotate_certificates, tidy
 from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.runbooks.tidy import LeftoverDecision
 from quorate.site.node_names import HOSTNAME_FILE, list_kubelet_credentials, require_old_hostname
 from quorate.text.actor_names import is_automatic
-
-AnyPlanner = Callable[[OperationRequest[Any]], Plan]
-Planner = Callable[[OperationRequest, ClusterState, dict[str, str]], Plan]
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +73,7 @@ class PlanActivities:
     hosts: RemoteNodes
     clock: Clock
     secrets: SecretResolver
-    rolling: Mapping[str, AnyPlanner] = field(default_factory=dict)  # planners, by runbook
+    other_planners: Mapping[Survey, Planner] = field(default_factory=dict)  # for the surveys of other modules
     with_timeout: Callable[[float], PlanActivities] | None = None  # the same, waiting so long for each answer
     list_tried: Callable[[], Collection[str]] = tuple  # the distributions on which a drill has passed
 
@@ -96,35 +95,29 @@ class PlanActivities:
         """Make the plan of a runbook that changes nodes."""
         plan = replace(self._make_plan(runbook, request), is_automatic=is_automatic(request.actor))
         plan = name_exposed_secrets(plan, request)
-        return add_untried_gate(plan, request, self.list_tried) if UNTRIED_GATE in runbook.gates else plan
+        has_untried_gate = UNTRIED_GATE in load_procedure(runbook).gates
+        return add_untried_gate(plan, request, self.list_tried) if has_untried_gate else plan
 
     def _make_plan(self, runbook: Runbook, request: OperationRequest[Any]) -> Plan:
-        """Ask the planner of the runbook. The methods below collect more than a survey has."""
-        planners: dict[str, AnyPlanner] = {
-            "restore": self.restore,
-            "freeze": self.freeze,
-            "thaw": self.thaw,
-            "tidy": self.remove_leftovers,
-            "replace-member": self.replace_member,
-            "lay": self.lay,
-            "maintain": self.maintain,
-            "rotate-certificates": self.rotate_certificates,
-            **self.rolling,
+        """Collect what the row's `survey` names, and ask the planner."""
+        if planner := self.other_planners.get(runbook.survey):
+            return planner(runbook, request)
+        own_planners: dict[Survey, Callable[[OperationRequest[Any]], Plan]] = {
+            Survey.NOTHING: load_procedure(runbook).make_plan,
+            Survey.CLUSTER: partial(self._plan_from_survey, runbook),
+            Survey.FREEZE_NOTES: partial(self._plan_from_notes, runbook),
+            Survey.SOURCES: self.restore,
+            Survey.LEFTOVERS: self.remove_leftovers,
+            Survey.SERVERS: self.replace_member,
+            Survey.BUNDLE: self.lay,
+            Survey.HASHES: self.maintain,
+            Survey.CERTIFICATES: self.rotate_certificates,
         }
-        if planner := planners.get(runbook.name):
-            return planner(request)
-        assert runbook.plan, f"{runbook.name} has neither `plan` nor a method here"
-        return runbook.plan(request, self.surveyor.survey(request.cluster, request.settings, request.store))
+        return own_planners[runbook.survey](request)
 
     def restore(self, request: OperationRequest[RestoreOptions]) -> Plan:
         request.settings.check_managed(request.cluster, "restore")
         return self.surveyor.plan(request)
-
-    def freeze(self, request: OperationRequest) -> Plan:
-        return self._survey_and_plan(request, freeze.plan_freeze)
-
-    def thaw(self, request: OperationRequest) -> Plan:
-        return self._survey_and_plan(request, thaw.plan_thaw)
 
     def tidy(self, request: OperationRequest[TidyOptions]) -> TidySurvey:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
@@ -211,9 +204,13 @@ class PlanActivities:
     def _read(self, node: Node, command: Command) -> str:
         return b"".join(self.hosts.read(node, command)).decode(errors="replace")
 
-    def _survey_and_plan(self, request: OperationRequest, planner: Planner) -> Plan:
+    def _plan_from_survey(self, runbook: Runbook, request: OperationRequest) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
-        return planner(request, seen, self._notes(request.cluster, request.settings, seen))
+        return load_procedure(runbook).make_plan(request, seen)
+
+    def _plan_from_notes(self, runbook: Runbook, request: OperationRequest) -> Plan:
+        seen = self.surveyor.survey(request.cluster, request.settings, request.store)
+        return load_procedure(runbook).make_plan(request, seen, self._notes(request.cluster, request.settings, seen))
 
     def _notes(self, name: str, cluster: Cluster, seen: ClusterState) -> dict[str, str]:
         """Return the notes of freezes on every node that answers."""

@@ -20,6 +20,7 @@ from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import FlagOptions, MemberOptions, MembershipOptions, UpgradeOptions
 from quorate.engine.plan import Plan
+from quorate.engine.procedure import load_procedure
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import HashKV, build_etcd_target
 from quorate.etcd.membership import find_member_row, get_member_list
@@ -43,13 +44,15 @@ from quorate.rolling.flags_context import FlagsContext
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.rolling.upgrade_context import UpgradeContext
-from quorate.runbooks import migrate, rotate_authority, scale, set_flags, update_member, upgrade
+from quorate.runbook import Runbook, Survey
 from quorate.runbooks.lay import list_pod_manifests
 from quorate.runbooks.maintain import DISARM_STEP
 from quorate.runbooks.rolling_plan import RECORD_STEP
 
 CONNECTIONS = 5  # between two nodes; each leaves a line in a member's log
 SILENCE_S = 30.0
+
+type Planner = Callable[[Runbook, OperationRequest[Any]], Plan]
 
 
 @dataclass(frozen=True)
@@ -60,26 +63,21 @@ class RollingSurveyor:
     releases: ReleaseFiles
 
     @property
-    def planners(self) -> dict[str, Callable[[OperationRequest[Any]], Plan]]:
-        planners: dict[str, Callable[[OperationRequest[Any]], Plan]] = {
-            scale.RUNBOOK.name: lambda request: scale.plan_scale(self._survey_membership(request)),
-            migrate.RUNBOOK.name: lambda request: migrate.plan_migrate(
-                self._survey_membership(request, all_leave=True)
-            ),
-            update_member.RUNBOOK.name: self._plan_update,
-            upgrade.RUNBOOK.name: self._plan_upgrade,
-            set_flags.RUNBOOK.name: self._plan_flags,
-            rotate_authority.RUNBOOK.name: self._plan_authority,
+    def planners(self) -> dict[Survey, Planner]:
+        planners: dict[Survey, Planner] = {
+            Survey.NEW_NODES: self._plan_membership,
+            Survey.ADDRESSES: self._plan_update,
+            Survey.PROGRAMS: self._plan_upgrade,
+            Survey.FLAGS: self._plan_flags,
+            Survey.AUTHORITY: self._plan_authority,
         }
-        return {name: partial(self._plan, planner) for name, planner in planners.items()}
+        return {survey: partial(self._plan, planner) for survey, planner in planners.items()}
 
-    def _survey_membership(
-        self, request: OperationRequest[MembershipOptions], *, all_leave: bool = False
-    ) -> MembershipContext:
-        """Survey present and new nodes. With `all_leave` every present member leaves, unless some are named."""
+    def _plan_membership(self, runbook: Runbook, request: OperationRequest[MembershipOptions]) -> Plan:
+        """Survey present and new nodes."""
         seen = self._survey(request)
         rows = get_member_list(seen.answering)
-        remove = request.options.remove or tuple(row.name or row.id for row in rows if all_leave)
+        remove = request.options.remove or tuple(row.name or row.id for row in rows if runbook.replaces_all_members)
         settings = add_leaving_members(request.settings, rows, remove)
         whole = replace(request, settings=settings, options=replace(request.options, remove=remove))
         if len(whole.settings.members) > len(request.settings.members):
@@ -95,9 +93,10 @@ class RollingSurveyor:
             endpoint_pods=self._find_endpoint_pods(case),
         )
         case = survey_changing_nodes(case, partial(self._read, case))
-        return replace(case, trips=self._dial(case, [(source, url) for source, _, url in case.list_paths()]))
+        trips = self._dial(case, [(source, url) for source, _, url in case.list_paths()])
+        return load_procedure(runbook).make_plan(replace(case, trips=trips))
 
-    def _plan_update(self, request: OperationRequest[MemberOptions]) -> Plan:
+    def _plan_update(self, runbook: Runbook, request: OperationRequest[MemberOptions]) -> Plan:
         member, seen = request.settings.member(request.options.member, request.cluster), self._survey(request)
         asked, client_url = request, find_former_url(request, seen, member)
         if client_url:
@@ -115,9 +114,9 @@ class RollingSurveyor:
             trips=self._dial(case, paths),
             resolved=self._resolve_names(case),
         )
-        return update_member.plan_update(case, self._survey_certificates(request, seen))
+        return load_procedure(runbook).make_plan(case, self._survey_certificates(request, seen))
 
-    def _plan_upgrade(self, request: OperationRequest[UpgradeOptions]) -> Plan:
+    def _plan_upgrade(self, runbook: Runbook, request: OperationRequest[UpgradeOptions]) -> Plan:
         assert request.options.upgrade, "the command has set it"
         release = request.options.upgrade.release
         programs = self.releases.list_programs(release) if release else ()
@@ -128,9 +127,9 @@ class RollingSurveyor:
             archive_sha256=self.releases.hash_archive(release) if release else "",
             kubeadm_config=self._read_kubeadm_config(case),
         )
-        return upgrade.plan_upgrade(case)
+        return load_procedure(runbook).make_plan(case)
 
-    def _plan_flags(self, request: OperationRequest[FlagOptions]) -> Plan:
+    def _plan_flags(self, runbook: Runbook, request: OperationRequest[FlagOptions]) -> Plan:
         seen = self._survey(request)
         case = FlagsContext(request, seen, read_hashes(self.surveyor.etcds, request, seen))
         process, files, added_files = request.settings.etcd.process, {}, {}
@@ -149,9 +148,9 @@ class RollingSurveyor:
         queries = {name: build_newer_file_query(case.get_unit(name)) for name, _ in files if name not in added_files}
         outdated = frozenset(name for name, query in queries.items() if query and self._read(case, name, query))
         case = replace(case, files=files, added_files=added_files, kubeadm_config=record, outdated=outdated)
-        return set_flags.plan_set_flags(case)
+        return load_procedure(runbook).make_plan(case)
 
-    def _plan_authority(self, request: OperationRequest) -> Plan:
+    def _plan_authority(self, runbook: Runbook, request: OperationRequest) -> Plan:
         seen = self._survey(request)
         hashes, certificates = (
             read_hashes(self.surveyor.etcds, request, seen),
@@ -160,7 +159,7 @@ class RollingSurveyor:
         found = (other for node in certificates.found.values() for other in node.other_etcds)
         others = ask_other_etcds(self.surveyor.etcds, request, found)
         case = AuthorityContext(request, seen, hashes, certificates=certificates, others=others)
-        return rotate_authority.plan_authority(case)
+        return load_procedure(runbook).make_plan(case)
 
     def _survey(self, request: OperationRequest) -> ClusterState:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)
@@ -221,9 +220,9 @@ class RollingSurveyor:
     def _read_kubeadm_config(self, case: RollingContext) -> str:
         return self._ask_api(case, lambda api: read_kubeadm_config(api, case.settings)) or ""
 
-    def _plan(self, planner: Callable[[OperationRequest[Any]], Plan], request: OperationRequest) -> Plan:
+    def _plan(self, planner: Planner, runbook: Runbook, request: OperationRequest) -> Plan:
         """Plan, and ask now for the permission that the step `record` needs after the point of no return."""
-        plan = planner(request)
+        plan = planner(runbook, request)
         verbs = {step.verb for step in plan.chosen.steps}
         if not plan.refusals and RECORD_STEP.verb in verbs:
             try:

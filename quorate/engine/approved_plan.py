@@ -32,6 +32,8 @@ from quorate.node.programs.restore_tool import ImagePrograms, UploadedTool
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
 from quorate.remote.command import Node
+from quorate.runbook import Abilities
+from quorate.runbook_table import get_abilities
 from quorate.ssh_signatures import Signer
 from quorate.text.released_strings import encode_step_title
 
@@ -239,6 +241,10 @@ class ApprovedPlan:
     moment: Added[MomentSource | None] = None  # the step `fold` makes its snapshot; `snapshot` then only describes it
     file: Added[SnapshotFile | None] = None  # the command imports it; `snapshot` then only describes it
     first_member: Added[FirstMember | None] = None  # of a restore; without one, all members start together
+
+    @property
+    def abilities(self) -> Abilities:
+        return get_abilities(self.runbook)
 
     def digest(self) -> str:
         return hashlib.sha256(canonical_json(self.dump_approved_fields()).encode()).hexdigest()

@@ -5,12 +5,6 @@ from dataclasses import dataclass
 from quorate.engine.operation import Hold
 from quorate.engine.plan import HoldChoice
 
-# `describe_cancel` has the effect for the runbooks that change nodes.
-CANCEL_EFFECT_BY_KIND = {
-    "prove": "everything is removed from the sandbox",
-    "drill": "all faults are removed, then the drill ends as stopped",
-}
-
 
 @dataclass(frozen=True, slots=True)
 class Decision:

@@ -13,7 +13,6 @@ from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.approved_plan import ApprovedPlan
 from quorate.engine.options import (
-    OPTIONS_BY_RUNBOOK,
     CertificateOptions,
     Options,
     UpgradeTarget,
@@ -27,6 +26,7 @@ from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.machines import Authority, Ssh
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
+from quorate.runbook_table import NODE_COMMANDS
 from quorate.ssh_signatures import Signer
 from quorate.text.actor_names import is_same_person
 from quorate.text.released_strings import reword_step_title
@@ -142,7 +142,7 @@ def decode_request(payload: RequestPayload) -> OperationRequest:
 
     The requests in a drill and in a schedule have no id yet. That of a drill is for a restore, and names a snapshot.
     """
-    runbooks = (name for name in OPTIONS_BY_RUNBOOK if payload.operation.startswith(f"{name}-"))
+    runbooks = (name for name in NODE_COMMANDS if payload.operation.startswith(f"{name}-"))
     values = {each.name: getattr(payload, each.name) for each in fields(payload)}
     options = build_options(next(runbooks, "restore" if payload.snapshot else ""), **values)
     return OperationRequest(**{name: values[name] for name in COMMON_FIELDS}, options=options)

@@ -14,11 +14,11 @@ from quorate.cluster.state import Lineage
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
-from quorate.engine.runbook import Outcome
 from quorate.errors import Archived
 from quorate.inventory.stores import Store
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import ObjectStore
+from quorate.runbook import Outcome
 from quorate.size_limits import join_chunks
 
 PLANNING_S = 86400.0  # a restore chooses its snapshot after it has got its id, and clocks differ

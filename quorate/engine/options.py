@@ -13,6 +13,8 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.reversion import Reversion
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
+from quorate.runbook import Runbook
+from quorate.runbook_table import find_runbook
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,25 +141,14 @@ class RevertOptions(Options):
     revert: Reversion | None = None  # the command fills it in when it has compared the versions
 
 
-OPTIONS_BY_RUNBOOK: dict[str, type[Options]] = {
-    "restore": RestoreOptions,
-    "lay": LayOptions,
-    "replace-member": ReplacementOptions,
-    "start-member": MemberOptions,
-    "update-member": MemberOptions,
-    "scale": MembershipOptions,
-    "migrate": MembershipOptions,
-    "upgrade": UpgradeOptions,
-    "set-flags": FlagOptions,
-    "rotate-certificates": CertificateOptions,
-    "rotate-authority": CertificateOptions,
-    "tidy": TidyOptions,
-    "undelete": UndeleteOptions,
-    "revert": RevertOptions,
-}
+def get_options_type(runbook: Runbook) -> type[Options]:
+    """Return the class that the row names. It imports nothing, because a workflow decodes its request with it."""
+    options_type: type[Options] = globals()[runbook.options]
+    return options_type
 
 
 def build_options(runbook: str, **values: Any) -> Options:
     """Build the options of any runbook from those of `values` that it has."""
-    kind = OPTIONS_BY_RUNBOOK.get(runbook, Options)
+    row = find_runbook(runbook)
+    kind = get_options_type(row) if row else Options
     return kind(**{each.name: values[each.name] for each in fields(kind) if each.name in values})

@@ -6,21 +6,11 @@ requests are the outage, whatever the operation reports about itself.
 
 from collections.abc import Iterable
 from dataclasses import dataclass, fields
-from enum import StrEnum
 from typing import Literal
 
 ProbeSurface = Literal["etcd", "apiserver"]
 ProbeVerb = Literal["read", "write", "check"]
 CHECK_VERB: ProbeVerb = "check"  # of a check of the inventory, whose name stands in place of the surface
-
-
-class DrillVerdict(StrEnum):
-    """How a drill ends; stopped: a stop condition or a person ended it early."""
-
-    PASSED = "passed"
-    FINDINGS = "passed-with-findings"
-    FAILED = "failed"
-    STOPPED = "stopped"
 
 
 TIME_DEFINITIONS = {

@@ -9,8 +9,8 @@ from enum import Enum, auto
 from quorate.monitoring.incidents import FAILED_OUTCOME, format_incident
 from quorate.monitoring.notifications import LOG_OUTCOME, Notification
 from quorate.monitoring.obstacles import OVERDUE_CAUSE
-from quorate.monitoring.record_retention import ROUTINE_KINDS
 from quorate.operation_ids import parse_operation_time
+from quorate.runbook_table import ROUTINE_KINDS, get_abilities
 
 # The symptoms are the last parts of incidents. The incident of failed backups is named after their error.
 FAILED_BACKUP = "backup-failed"
@@ -49,7 +49,7 @@ def list_store_symptoms(error_kind: str, *, is_last_store: bool) -> frozenset[st
 def name_symptom(notification: Notification) -> str:
     """Return the name that the causes have for a notification; "" if it follows from none."""
     name = notification.incident.removeprefix(format_incident(notification.cluster, ""))
-    if notification.kind == "backup" and notification.outcome == FAILED_OUTCOME:
+    if get_abilities(notification.kind).stores_backup and notification.outcome == FAILED_OUTCOME:
         return FAILED_BACKUP
     is_run = notification.kind in ROUTINE_KINDS and notification.outcome in SYMPTOM_OUTCOMES
     return name if is_run or notification.outcome == LOG_OUTCOME or name == OVERDUE_CAUSE else ""

@@ -4,11 +4,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
 from quorate.monitoring.metrics import RunOutcome
-from quorate.monitoring.record_retention import ROUTINE_KINDS
+from quorate.runbook_table import ROUTINE_KINDS, RUNBOOKS, get_abilities
 
 FAILED_OUTCOME = "failed"
-SUCCESS_OUTCOMES = frozenset({"verified", "sound", "proved", "pruned"})
-KINDS_FOR_EACH_STORE = frozenset({"verify", "prune"})
+SUCCESS_OUTCOMES = frozenset(each.success for each in RUNBOOKS if each.is_routine)
 
 
 @dataclass(slots=True)
@@ -42,10 +41,10 @@ def name_run_incident(run: RunOutcome, open_incidents: Collection[str]) -> str:
         return ""
     if run.result != FAILED_OUTCOME:
         return format_incident(run.cluster, f"{run.kind}-{run.result}")
-    cause = run.error or FAILED_OUTCOME
-    if run.kind == "backup" or format_incident(run.cluster, cause) in open_incidents:
+    cause, abilities = run.error or FAILED_OUTCOME, get_abilities(run.kind)
+    if abilities.stores_backup or format_incident(run.cluster, cause) in open_incidents:
         return format_incident(run.cluster, cause)
-    return format_incident(run.cluster, f"{'upkeep' if run.kind in KINDS_FOR_EACH_STORE else run.kind}-{cause}")
+    return format_incident(run.cluster, f"{'upkeep' if abilities.runs_for_each_store else run.kind}-{cause}")
 
 
 def trace_incidents(runs: Iterable[RunOutcome], store_counts: Mapping[str, int]) -> RunIncidents:
@@ -71,7 +70,7 @@ def trace_incidents(runs: Iterable[RunOutcome], store_counts: Mapping[str, int])
             if run.damage and known.issuperset(run.damage):
                 repetitions.add(run.operation)
             if own not in incidents or incidents[own].kind == run.kind:
-                runs_needed = store_counts[run.cluster] if run.kind in KINDS_FOR_EACH_STORE else 1
+                runs_needed = store_counts[run.cluster] if get_abilities(run.kind).runs_for_each_store else 1
                 incidents[own] = OpenIncident(run.kind, runs_needed, known.union(run.damage))
     open_names = frozenset(name for incidents in by_cluster.values() for name in incidents)
     return RunIncidents(by_operation, open_names, frozenset(repetitions))

@@ -15,7 +15,7 @@ from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.models import Cluster
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.monitoring.metric_definitions import BACKUP_STATES
-from quorate.runbooks import list_runbooks
+from quorate.runbook_table import FREQUENT_KINDS, list_runbook_names, list_runbooks
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,6 @@ class MetricSample:
     value: float
 
 
-ALERTED_KINDS = ("backup", "verify", "prune")  # alerts compare their outcomes, and need the zeros
 FENCED_OUTCOME = "fenced"  # by the daemon: a returned node that a restore had left out
 
 
@@ -40,7 +39,7 @@ def list_outcomes() -> dict[str, tuple[str, ...]]:
 
 def list_kinds_with_zeros(cluster_count: int) -> Collection[str]:
     """List the kinds whose outcomes are exported before they have occurred. All would be 162 series a cluster."""
-    return list_outcomes() if cluster_count <= LARGE_FLEET_ABOVE else ALERTED_KINDS
+    return list_outcomes() if cluster_count <= LARGE_FLEET_ABOVE else FREQUENT_KINDS  # alerts need their zeros
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +194,9 @@ def sample_active_operations(
 ) -> Iterator[MetricSample]:
     """Count running, held and waiting operations by cluster and kind. A large fleet has zeros only for backups."""
     run, wait, ask = Counter(active), Counter(held), Counter(awaiting)
-    kinds = list_outcomes() if len(clusters) <= LARGE_FLEET_ABOVE else ("backup",)
+    kinds = (
+        list_outcomes() if len(clusters) <= LARGE_FLEET_ABOVE else list_runbook_names(lambda each: each.stores_backup)
+    )
     running = [(cluster, kind) for cluster, kind in run if cluster in clusters and kind in list_outcomes()]
     for labels in dict.fromkeys((*product(clusters, kinds), *running)):
         yield MetricSample("quorate_run_active", labels, run[labels])

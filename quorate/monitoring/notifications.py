@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from typing import Any, Literal
 from urllib.parse import quote
 
@@ -11,7 +10,9 @@ from quorate.engine.approval import describe_requester, format_expiry
 from quorate.engine.operation import AwaitedApproval, Hold
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.obstacles import BackupObstacle
+from quorate.runbook_table import RUNBOOKS
 from quorate.text.control_characters import show_invisible, show_on_one_line
+from quorate.text.times import format_iso_time
 
 WebhookForm = Literal["json", "slack", "pagerduty"]
 Severity = Literal["critical", "warning", "info"]
@@ -75,11 +76,7 @@ TITLE_BY_OUTCOME = {
     WORSE_OUTCOME: "something is worse after {kind}",
     NOT_IN_FORCE_OUTCOME: "the inventory in force differs from the file",
 }
-NOUN_BY_KIND = {
-    "verify": "the verification of backups",
-    "prove": "the test restore",
-    "prune": "the removal of old backups",
-}
+NOUN_BY_KIND = {each.name: each.noun for each in RUNBOOKS if each.is_routine and each.noun}
 WHY_MAX = 2000
 REMIND_S = 86400.0  # an incident that stays open is sent again at this interval
 
@@ -136,7 +133,7 @@ class Notification:
 
     @property
     def time(self) -> str:
-        return f"{datetime.fromtimestamp(self.at, UTC):%Y-%m-%dT%H:%M:%SZ}"
+        return format_iso_time(self.at)
 
 
 def build_run_notifications(

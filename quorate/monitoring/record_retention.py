@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from quorate.backup.catalogue import BackupIndex, find_snapshot_directory, get_snapshot_id, strip_revision
 from quorate.monitoring.metrics import RunOutcome
 from quorate.operation_ids import ULID_LETTERS, parse_operation_time
+from quorate.runbook_table import ROUTINE_KINDS, get_abilities
 
-ROUTINE_KINDS = ("backup", "verify", "prove", "prune")  # what a backup schedule starts
 ULID_LENGTH = 26
 
 
@@ -31,7 +31,7 @@ def find_needed_records(runs: Sequence[RunOutcome], indexes: Iterable[BackupInde
         unlisted |= {strip_revision(get_snapshot_id(each)) for each in directories}
     for run in runs:
         needed.update(run.started)
-        if run.snapshot and (run.kind == "prove" or strip_revision(run.snapshot) in unlisted):
+        if run.snapshot and (get_abilities(run.kind).proves_backup or strip_revision(run.snapshot) in unlisted):
             needed.add(run.operation)
     last = {(run.kind, run.result): run.operation for run in sorted(runs, key=lambda run: run.began)}
     return frozenset((*needed, *last.values()))

@@ -16,7 +16,6 @@ from quorate.engine.recovery_times import (
     RecoveryTimes,
     select_failed_checks,
 )
-from quorate.engine.runbook import CLUSTER_SCOPE
 from quorate.report.audit_acts import RecordedAct, count_attempts, read_audit_records
 from quorate.report.compliance import find_shown_facts, map_controls
 from quorate.report.document import (
@@ -32,7 +31,6 @@ from quorate.report.document import (
 )
 from quorate.report.input import (
     ReportInput,
-    format_utc,
     get_operation_title,
     get_recovery_times,
     has_joint_clock,
@@ -49,7 +47,8 @@ from quorate.report.objectives import (
 from quorate.report.record_checks import build_report_checks
 from quorate.report.time_format import format_elapsed
 from quorate.report.timeline import is_self_healed, list_drill_periods, list_timeline_bars
-from quorate.runbooks import find_runbook
+from quorate.runbook import CLUSTER_SCOPE
+from quorate.runbook_table import find_runbook
 from quorate.runbooks.undelete import PAUSE_STEP, RESTART_STEP, WRITE_STEP
 from quorate.sandbox.wording import describe_proof_facts
 from quorate.text.actor_names import NOT_VERIFIED, PROVING_LOGINS, Actor, warn_of_unlisted_requester
@@ -63,6 +62,7 @@ from quorate.text.released_strings import (
     parse_decision,
     parse_decisions,
 )
+from quorate.text.times import format_utc_time
 
 NOT_ON_RECORD = "unknown: it is not on record"
 OUTPUT_LENGTH_MAX = 400
@@ -126,10 +126,12 @@ def build_report(evidence: ReportInput, made_at: float, made_by: str, version: s
 def list_identity(evidence: ReportInput) -> Iterator[ReportFact]:
     yield ReportFact("Operation", evidence.operation)
     yield ReportFact("Cluster", evidence.cluster)
-    if evidence.kind in {"drill", "restore"}:
+    if evidence.abilities.recovers_cluster:
         yield ReportFact("Environment", str(evidence.outcome.get("environment") or NOT_ON_RECORD))
-    yield ReportFact("Requested", format_utc(evidence.asked))
-    yield ReportFact("Ended", format_utc(evidence.ended) if evidence.word else "not yet, according to the record")
+    yield ReportFact("Requested", format_utc_time(evidence.asked))
+    yield ReportFact(
+        "Ended", format_utc_time(evidence.ended) if evidence.word else "not yet, according to the record"
+    )
     if (duration_s := get_duration_s(evidence)) is not None:
         yield ReportFact(f"Duration of the {evidence.noun}", format_elapsed(duration_s))
 
@@ -190,11 +192,11 @@ def explain_missing_time(evidence: ReportInput, name: str) -> str:
         return "unknown: the record has one clock for several faults"
     if evidence.drill:
         return "not reached, or it does not apply to this scenario"
-    if evidence.kind != "restore" and (name not in {"approved", "handed_back"} or not evidence.stepped):
+    if not evidence.abilities.restores_cluster and (name not in {"approved", "handed_back"} or not evidence.stepped):
         return f"does not apply to {name_one_operation(evidence.kind)}"
     api = evidence.steps_between("verify-api")
     if name == "readyz" and api and evidence.reached("verify-api"):
-        return f"reached by {format_utc(api[1])}; the exact time is not recorded"
+        return f"reached by {format_utc_time(api[1])}; the exact time is not recorded"
     return {
         "detected": "not recorded: a survey changes nothing, so it has no audit trail",
         "quorum": "not recorded by itself; it was before the first write, which needs a quorum",
@@ -252,7 +254,7 @@ def list_time_notes(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[str
         )
     if (
         evidence.stepped
-        and evidence.kind == "restore"
+        and evidence.abilities.restores_cluster
         and evidence.stepped.outage_s is None
         and evidence.word == "restored"
     ):
@@ -301,7 +303,7 @@ def list_manifest_facts(found: Manifest) -> Iterator[ReportFact]:
     yield ReportFact("Object", f"{found.key}, {found.stored_bytes} bytes, sha256 {found.stored_sha256}")
     yield ReportFact("sha256", f"{found.sha256}, of the {found.size_bytes} bytes that etcd sent")
     yield ReportFact("Revision", f"{found.revision}, of cluster id {format_cluster_id(found.cluster_id)}")
-    taken = "at an unknown time," if found.is_time_guessed else format_utc(found.created_at.timestamp())
+    taken = "at an unknown time," if found.is_time_guessed else format_utc_time(found.created_at.timestamp())
     yield ReportFact("Taken", f"{taken} from {found.source.name}, etcd {found.source.version or 'unknown'}")
     yield ReportFact("Created by", f"{mark_unproved(found.actor) or 'unknown'}, operation {found.operation}")
     yield ReportFact("Encrypted for", ", ".join(found.recipients) or "not encrypted")
@@ -315,7 +317,7 @@ def list_manifest_facts(found: Manifest) -> Iterator[ReportFact]:
 def build_act_entry(act: RecordedAct) -> ActEntry:
     said = act.error or (act.tail if act.exit not in {0, None} else "")
     return ActEntry(
-        at=f"{format_utc(act.at)[:-1]}.{round(act.at % 1 * 1000) % 1000:03}Z",
+        at=f"{format_utc_time(act.at)[:-1]}.{round(act.at % 1 * 1000) % 1000:03}Z",
         place=act.place,
         step=act.step,
         actor=format_actor(Actor(act.actor, act.login)),
@@ -371,7 +373,7 @@ PAIRED_STEPS = (
 def list_paired_resources(evidence: ReportInput) -> Iterator[CreatedResource]:
     """List what one step creates and another removes, on each node."""
     for lays, lifts, kind in PAIRED_STEPS:
-        if (kind == SANDBOX_CLAIM_KIND) == (evidence.kind == "prove"):
+        if (kind == SANDBOX_CLAIM_KIND) == evidence.abilities.proves_backup:
             for place in dict.fromkeys(act.place for act in evidence.acts if act.step == lays):
                 yield build_paired_resource(evidence, place, lays, lifts, kind)
 

@@ -6,13 +6,11 @@ The requirements are paraphrased; only the frameworks' own text is binding.
 from dataclasses import dataclass, replace
 
 from quorate.drill.coverage import PASSING_VERDICTS
-from quorate.engine.runbook import Judgement
 from quorate.report.document import ComplianceControl, Report
 from quorate.report.input import ReportInput, is_success, name_one_operation
+from quorate.runbook import Judgement
+from quorate.runbook_table import get_abilities, get_operation_abilities
 
-RESTORE_KINDS = ("restore", "drill")
-RECOVERY_KINDS = (*RESTORE_KINDS, "replace-member")
-TEST_KINDS = (*RESTORE_KINDS, "prove")
 PASSING_JUDGEMENTS = (Judgement.PASSED, Judgement.FINDINGS)
 SECTION_HEADINGS = {
     "scope": "Identity and scope",
@@ -47,13 +45,14 @@ def find_shown_facts(evidence: ReportInput) -> ShownFacts:
     if drill := evidence.drill:
         has_fault = any(each.kind == "fault" for each in drill.resources)
         has_incident = has_fault or bool(
-            drill.probed and any(each.startswith("restore-") for each in drill.operations)
+            drill.probed and any(get_operation_abilities(each).restores_cluster for each in drill.operations)
         )
         has_incident = has_incident if drill.has_caused_fault is None else drill.has_caused_fault
         return ShownFacts(has_incident, has_incident and drill.outcome in PASSING_VERDICTS, "revision" in drill.facts)
-    has_begun = evidence.kind in RECOVERY_KINDS and bool(evidence.stepped and evidence.stepped.steps)
+    is_recovery = evidence.abilities.recovers_cluster or evidence.abilities.replaces_member
+    has_begun = is_recovery and bool(evidence.stepped and evidence.stepped.steps)
     is_served = (
-        evidence.kind == "prove"
+        evidence.abilities.proves_backup
         and evidence.word in {"proved", "degraded"}
         and bool(evidence.outcome.get("snapshot"))
     )
@@ -92,7 +91,9 @@ def _soc2_a12(report: Report, _shown: ShownFacts) -> ComplianceControl:
 
 def _soc2_a13(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("SOC 2 A1.3", "recovery procedures are tested, and the findings are followed up")
-    why_not = "" if report.kind in TEST_KINDS and shown.has_tested else "this run has tested no recovery"
+    why_not = (
+        "" if get_abilities(report.kind).tests_recovery and shown.has_tested else "this run has tested no recovery"
+    )
     test = "a recovery that did not pass" if shown.has_incident else "a restore in the sandbox"
     test = "a completed recovery" if shown.has_recovered else test
     evidence = f"{test} with its checks and findings, and who follows them up"
@@ -111,7 +112,7 @@ def _soc2_cc75(_report: Report, shown: ShownFacts) -> ComplianceControl:
 def _iso27001_a530(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("ISO 27001 A.5.30", "continuity is planned and tested against objectives")
     why_not = ""
-    if report.kind not in RESTORE_KINDS:
+    if not get_abilities(report.kind).recovers_cluster:
         why_not = f"{name_one_operation(report.kind)} has no recovery time"
     elif report.rto.objective_s is None:
         why_not = "no objective is on record: add `objectives` to the inventory"
@@ -126,7 +127,7 @@ def _iso27001_a813(report: Report, shown: ShownFacts) -> ComplianceControl:
     asks = ComplianceControl("ISO 27001 A.8.13", "backups are kept and tested regularly")
     why_not = (
         ""
-        if _has_snapshot_checks(report) and (report.kind != "drill" or shown.has_tested)
+        if _has_snapshot_checks(report) and (not get_abilities(report.kind).runs_scenario or shown.has_tested)
         else "no check in this report is about a backup"
     )
     return judge_control(asks, "the backup and the checks of it", why_not, "provenance", "checks", "compared")
@@ -163,7 +164,7 @@ def _pci_dss_12_10_2(report: Report, shown: ShownFacts) -> ComplianceControl:
         "PCI DSS 12.10.2", "the incident response plan, including backups, is tested every twelve months"
     )
     why_not = ""
-    if report.kind not in RESTORE_KINDS:
+    if not get_abilities(report.kind).recovers_cluster:
         why_not = f"{name_one_operation(report.kind)} is not part of a response plan"
     elif not shown.has_tested:
         why_not = "this run has tested no recovery"
@@ -180,4 +181,6 @@ def _pci_dss_12_10_2(report: Report, shown: ShownFacts) -> ComplianceControl:
 
 
 def _has_snapshot_checks(report: Report) -> bool:
-    return bool(report.provenance and report.checks) and report.kind in {*TEST_KINDS, "backup", "verify"}
+    abilities = get_abilities(report.kind)
+    checks_backup = abilities.tests_recovery or abilities.stores_backup or abilities.verifies_backups
+    return bool(report.provenance and report.checks) and checks_backup

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from functools import cached_property
 from typing import Any
 
@@ -18,7 +17,8 @@ from quorate.errors import BadInput
 from quorate.operation_ids import parse_operation_time
 from quorate.report.audit_acts import RecordedAct, read_recorded_acts
 from quorate.report.document import ComparedOperation
-from quorate.runbooks import find_runbook
+from quorate.runbook import Abilities
+from quorate.runbook_table import find_runbook, get_abilities, get_operation_kind
 from quorate.runbooks.drill import DataLoss, DrillResult
 
 DRILL_RESULT_ADAPTER: TypeAdapter[DrillResult] = TypeAdapter(DrillResult)
@@ -73,7 +73,11 @@ class ReportInput:
 
     @property
     def kind(self) -> str:
-        return self.operation.rpartition("-")[0]
+        return get_operation_kind(self.operation)
+
+    @property
+    def abilities(self) -> Abilities:
+        return get_abilities(self.kind)
 
     @property
     def noun(self) -> str:
@@ -192,8 +196,8 @@ def get_recovery_times(evidence: ReportInput) -> RecoveryTimes:
         declared=evidence.asked or None,
         approved=max((at for at in approved if at), default=None) if is_approved else None,
         started=started,
-        first_write=find_first_write(evidence.acts) if evidence.kind == "restore" else None,
-        api_write=find_first_api_write(evidence.acts) if evidence.kind == "restore" else None,
+        first_write=find_first_write(evidence.acts) if evidence.abilities.restores_cluster else None,
+        api_write=find_first_api_write(evidence.acts) if evidence.abilities.restores_cluster else None,
         handed_back=find_release_time(evidence),
     )
 
@@ -229,7 +233,3 @@ def find_release_time(evidence: ReportInput) -> float | None:
     """Return when the nodes were released after a success; None after an undo."""
     last = evidence.steps_between("release")
     return last[1] if last and evidence.reached("release") and is_success(evidence.kind, evidence.word) else None
-
-
-def format_utc(at: float) -> str:
-    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%SZ}"

@@ -5,13 +5,12 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from quorate.engine.recovery_times import DrillVerdict
-from quorate.engine.runbook import FAILED_ENDING, Judgement
 from quorate.operation_ids import parse_operation_time
 from quorate.report.document import RETEST_DAYS, ComparedOperation, ObjectiveFigure, ReportVerdict
 from quorate.report.input import ReportInput
 from quorate.report.recovery_time import find_client_outage
-from quorate.runbooks import find_runbook
+from quorate.runbook import FAILED_ENDING, DrillVerdict, Judgement
+from quorate.runbook_table import find_ending_runbook
 from quorate.runbooks.drill import DataLoss, DrillResult
 
 COMMAND_SENTENCES = {  # outcomes of commands that do their work themselves; all of them are successes
@@ -45,7 +44,7 @@ def judge_outcome(kind: str, outcome: str, findings: Sequence[object]) -> Judgem
     """Judge the outcome of a runbook or a command; without one the operation is not over."""
     if not outcome:
         return Judgement.OPEN
-    runbook = find_runbook("backup" if kind == "import" else kind)
+    runbook = find_ending_runbook(kind)
     passed = Judgement.PASSED if outcome in COMMAND_SENTENCES else Judgement.FAILED
     found = runbook.get_ending(outcome).judgement if runbook else passed
     return Judgement.FINDINGS if found is Judgement.PASSED and findings else found
@@ -55,7 +54,7 @@ def explain_outcome(kind: str, outcome: str) -> str:
     """Say in a sentence what the outcome means."""
     if not outcome:
         return "No outcome is on record."
-    runbook = find_runbook("backup" if kind == "import" else kind)
+    runbook = find_ending_runbook(kind)
     return runbook.get_ending(outcome).sentence if runbook else COMMAND_SENTENCES.get(outcome, FAILED_ENDING.sentence)
 
 
@@ -94,7 +93,7 @@ def describe_objective(evidence: ReportInput, met: bool | None) -> str:  # noqa:
 
 
 def build_rpo_figure(evidence: ReportInput) -> ObjectiveFigure:
-    if evidence.kind == "backup":
+    if evidence.abilities.stores_backup:
         return build_backup_gap_figure(evidence)
     if (drill := evidence.drill) is None:
         lost = evidence.lost
@@ -155,7 +154,7 @@ def list_missed_objectives(figures: Sequence[ObjectiveFigure]) -> tuple[str, ...
 
 def compute_retest_date(evidence: ReportInput, judged: Judgement) -> str:
     """Return the date for the next test after a failure."""
-    if judged not in {Judgement.FAILED, Judgement.STOPPED} or evidence.kind not in {"drill", "restore", "prove"}:
+    if judged not in {Judgement.FAILED, Judgement.STOPPED} or not evidence.abilities.tests_recovery:
         return ""
     return format_day(evidence.ended + timedelta(days=RETEST_DAYS).total_seconds())
 

@@ -8,9 +8,11 @@ from quorate.engine.recovery_times import Check
 from quorate.etcd.difference_text import describe_changed_kinds, summarize_routine_changes
 from quorate.report.audit_acts import RecordedAct
 from quorate.report.document import AuditTrail
-from quorate.report.input import ReportInput, format_utc
-from quorate.runbooks.undelete import COMPARE_STEP, INCOMPLETE
-from quorate.runbooks.undelete import RUNBOOK as UNDELETE
+from quorate.report.input import ReportInput
+from quorate.runbook import INCOMPLETE
+from quorate.runbook_table import get_runbook
+from quorate.runbooks.undelete import COMPARE_STEP
+from quorate.text.times import format_utc_time
 
 NOT_REACHED = "not reached"
 SHORT_DIGEST_LENGTH = 16
@@ -23,11 +25,11 @@ def build_report_checks(evidence: ReportInput, trail: AuditTrail) -> tuple[Check
 def check_operation(evidence: ReportInput) -> tuple[Check, ...]:
     if evidence.drill:
         return evidence.drill.checks
-    if evidence.kind == "restore":
+    if evidence.abilities.restores_cluster:
         return tuple(check_restore(evidence))
-    if evidence.kind == "prove":
+    if evidence.abilities.proves_backup:
         return tuple(check_proof(evidence))
-    if evidence.kind == "undelete" and evidence.word in {UNDELETE.success, INCOMPLETE}:
+    if evidence.abilities.restores_deleted and evidence.word in {get_runbook(evidence.kind).success, INCOMPLETE}:
         return tuple(check_undelete(evidence))
     return tuple(check_steps(evidence))
 
@@ -92,7 +94,7 @@ def find_approved_digest(act: RecordedAct) -> str:
 def check_step(evidence: ReportInput, key: str, name: str, expected: str) -> Check:
     spell = evidence.steps_between(key)
     if spell and evidence.reached(key):
-        return Check(name, expected, f"reached by {format_utc(spell[1])}", passed=True)
+        return Check(name, expected, f"reached by {format_utc_time(spell[1])}", passed=True)
     failed = evidence.stepped and any(each.id == key and each.state == "failed" for each in evidence.stepped.steps)
     return Check(name, expected, "the step failed" if failed else NOT_REACHED, False if failed else None)
 
@@ -139,7 +141,7 @@ def check_manifest(evidence: ReportInput) -> Iterator[Check]:
     manifest = evidence.provenance.manifest
     if manifest is None:
         return
-    if evidence.kind == "backup":
+    if evidence.abilities.stores_backup:
         yield from check_backup_manifest(manifest, evidence)
     if evidence.provenance.signature:
         yield Check(

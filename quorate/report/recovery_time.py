@@ -5,9 +5,10 @@ from dataclasses import dataclass
 from quorate.drill.outage import measure_drill_outage
 from quorate.drill.probe_log import SLOW_TRY_S
 from quorate.engine.recovery_times import CHECK_VERB, ProbeResult, RecoveryTimes, compute_elapsed_s
-from quorate.report.input import ReportInput, format_utc, get_recovery_times, name_one_operation
+from quorate.report.input import ReportInput, get_recovery_times, name_one_operation
 from quorate.report.time_format import format_elapsed, format_interval
 from quorate.runbooks.drill import DrillResult
+from quorate.text.times import format_utc_time
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +24,7 @@ class ClientOutage:
 def find_client_outage(evidence: ReportInput) -> ClientOutage:
     if evidence.drill:
         return find_drill_outage(evidence.drill)
-    if evidence.kind not in {"restore", "drill"}:
+    if not evidence.abilities.recovers_cluster:
         return ClientOutage(
             None, None, f"not measured: {name_one_operation(evidence.kind)} does not recover a cluster"
         )
@@ -81,8 +82,8 @@ def find_incident_outage(evidence: ReportInput, clock: RecoveryTimes) -> ClientO
         return ClientOutage(least_s, None, how)
     wait = format_interval(evidence.asked - failed_by, evidence.asked - since)
     how = (
-        f"from {format_utc(since)}, when the cluster is last known to have served, until clients could write again; "
-        f"{wait} passed until somebody requested the restore"
+        f"from {format_utc_time(since)}, when the cluster is last known to have served, "
+        f"until clients could write again; {wait} passed until somebody requested the restore"
     )
     return ClientOutage(least_s, compute_elapsed_s(since, served_at), how)
 

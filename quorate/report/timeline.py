@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from quorate.audit import DECISION_STEP
+from quorate.engine.procedure import load_procedure
 from quorate.engine.recovery_times import (
     RecoveryTimes,
 )
@@ -15,7 +16,7 @@ from quorate.report.input import (
     ReportInput,
 )
 from quorate.report.recovery_time import find_outage_start
-from quorate.runbooks import find_runbook
+from quorate.runbook_table import find_runbook
 from quorate.text.released_strings import (
     reword_step_title,
 )
@@ -53,7 +54,8 @@ def list_timeline_bars(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[
         yield from list_step_bars(evidence)
     elif not (evidence.drill and evidence.drill.probed and evidence.drill.timeline):  # those stand beside the probe
         runbook = find_runbook(evidence.kind)
-        titles = {step.key: reword_step_title(step.title) for step in runbook.steps} if runbook else {}
+        usual_steps = load_procedure(runbook).steps if runbook else ()
+        titles = {step.key: reword_step_title(step.title) for step in usual_steps}
         for spell in group_acts_by_step(evidence.acts):
             if spell.step not in {"approval", DECISION_STEP}:
                 label, state = titles.get(spell.step, spell.step), "failed" if spell.failed else "done"

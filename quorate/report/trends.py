@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
-from quorate.engine.runbook import Judgement
 from quorate.report.document import ComparedOperation
+from quorate.runbook import Judgement
+from quorate.runbook_table import list_runbook_names
 
-TREND_KINDS = ("drill", "restore", "prove", "backup")
+TREND_KINDS = list_runbook_names(lambda each: each.tests_recovery or each.stores_backup)
 PREVIOUS_MAX = 5
 
 

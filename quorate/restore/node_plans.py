@@ -32,6 +32,7 @@ from quorate.node.supervision.supervised_processes import (
     get_process_kind,
 )
 from quorate.remote.command import build_node
+from quorate.runbook_table import get_operation_abilities
 
 CLIENT_LISTEN_FLAGS = ("listen-client-urls", "listen-client-http-urls")
 
@@ -49,7 +50,7 @@ def build_node_plan(
     """
     settings, node = request.settings, whole.nodes.get(member.name)
     seen = node if isinstance(node, NodeState) else NodeState()
-    if not request.operation.startswith("thaw-"):
+    if not get_operation_abilities(request.operation).starts_cluster:
         require_supervised(settings, member.name, seen)
     quorum = whole.has_quorum
     unit = seen.units.get(settings.etcd.process, UnitState(settings.etcd.process))
@@ -61,7 +62,7 @@ def build_node_plan(
     scratch = source.scratch if source and source.member == member.name else None
     needs_etcd = bool(scratch and scratch.binary == IMAGE_ETCD and not scratch.release)
     sent_etcd = find_sent_etcd(settings, seen) if needs_etcd else None
-    needed = ((tool.program,) if tool.image else ()) + (IMAGE_ETCD,) * (needs_etcd and not sent_etcd)
+    needed = ((tool.program,) if tool.image else ()) + ((IMAGE_ETCD,) if needs_etcd and not sent_etcd else ())
     wal = seen.get_directory_state(settings.etcd.wal_dir).real if settings.etcd.wal_dir else ""
     wal_looks = (
         (get_directory_ownership(seen, wal) or replace(looks, mode="700")) if wal else DirectoryOwnership("", "")
@@ -108,7 +109,9 @@ def equip_to_join(settings: Cluster, node: NodeState, node_plan: NodePlan, *, ne
     """Give a node no restore tool, but the etcd with which it joins: that of its image, or one that Quorate sends."""
     sent_etcd = find_sent_etcd(settings, node) if needs_etcd else None
     image = get_etcd_image(settings.etcd, node) if needs_etcd and not sent_etcd else ""
-    return replace(node_plan, image=image, programs=(IMAGE_ETCD,) * bool(image), pushed=None, pushed_etcd=sent_etcd)
+    return replace(
+        node_plan, image=image, programs=(IMAGE_ETCD,) if image else (), pushed=None, pushed_etcd=sent_etcd
+    )
 
 
 def get_directory_ownership(seen: NodeState, live: str, root: str = "") -> DirectoryOwnership | None:

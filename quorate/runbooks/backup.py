@@ -36,7 +36,7 @@ from quorate.backup.snapshot_file import SnapshotFile
 from quorate.database.content_digest import OTHER_PREFIXES, DatabaseContent
 from quorate.database.page_check import PageCheckResult
 from quorate.engine.approved_plan import Step
-from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.errors import NoAnswer
 from quorate.etcd.heartbeats import count_heartbeats
 from quorate.etcd.key_differences import LiveKeys
@@ -44,6 +44,7 @@ from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
 from quorate.node.facts.flag_values import V2_NOTE, serves_v2_api
 from quorate.node.facts.probe import NodeState
 from quorate.node.flags.flag_comparison import record_flags
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.backup_shrink_check import BackupBaseline, list_shrink_suspicions
 from quorate.text.released_strings import format_acceptance
 
@@ -288,12 +289,11 @@ def build_manifest(task: BackupStepInput) -> Manifest:
     )
     setbacks = (streamed.setback,) if streamed.setback else ()
     why += tuple(f"the data of the cluster has gone back behind {each.describe()}" for each in setbacks)
-    unchecked = (
-        *streamed.unchecked,
-        *(each.encode() for each in setbacks),
-        *(NO_QUORUM_CHECK,) * (choice.alone and request.when_sick == "degraded"),
-        *(NO_CONSENT_CHECK,) * (request.is_encryption_undecided and not needs_earlier_backups(request)),
-    )
+    unchecked = (*streamed.unchecked, *(each.encode() for each in setbacks))
+    if choice.alone and request.when_sick == "degraded":
+        unchecked += (NO_QUORUM_CHECK,)
+    if request.is_encryption_undecided and not needs_earlier_backups(request):
+        unchecked += (NO_CONSENT_CHECK,)
     walked = streamed.walked or task.read_back.walked
     found = (
         *choice.findings,
@@ -371,7 +371,8 @@ def list_backup_notes(task: BackupStepInput) -> tuple[str, ...]:
     assert task.choice is not None, "published before it was chosen"
     why_not = (task.request.bundle.why_not,) if task.request.bundle and task.request.bundle.why_not else ()
     nodes = get_node_information(task)
-    v2_note = (V2_NOTE,) * any(serves_v2_api(flags, task.choice.version) for flags in nodes.flags.values())
+    serves_v2 = any(serves_v2_api(flags, task.choice.version) for flags in nodes.flags.values())
+    v2_note = (V2_NOTE,) if serves_v2 else ()
     return (*nodes.notes, *v2_note, *task.choice.notes, *get_snapshot_measurements(task).notes, *why_not)
 
 
@@ -449,23 +450,5 @@ def build_import_input(request: BackupRequest, origin: ImportedSnapshot) -> Back
     )
 
 
-RUNBOOK = Runbook(
-    name="backup",
-    title="Backup",
-    steps=BACKUP_STEPS,
-    endings=(
-        Ending("verified", 0, Judgement.PASSED, "The backup was taken, stored, read back and compared."),
-        Ending("degraded", 3, Judgement.FINDINGS, "The backup counts, but has findings to look at."),
-        Ending(
-            "suspect",
-            3,
-            Judgement.FAILED,
-            "The backup is stored but does not count: the cluster had shrunk, or its data had gone back.",
-        ),
-        FAILED_ENDING,
-    ),
-    fields=("snapshot", "revision", "size_bytes", "sha256", "stored_bytes", "stored_sha256"),
-    result=BackupResult,
-    scope="a backup, started by hand or by a schedule",
-    cancellable=False,
-)
+RUNBOOK = get_runbook("backup")
+PROCEDURE = Procedure(steps=BACKUP_STEPS, result=BackupResult)

@@ -6,14 +6,16 @@ from quorate.backup.request import BackupRequest
 from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest, OperationResult
-from quorate.engine.recovery_times import Check, CreatedResource, DrillVerdict, ProbeResult, RecoveryTimes
-from quorate.engine.runbook import Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
+from quorate.engine.recovery_times import Check, CreatedResource, ProbeResult, RecoveryTimes
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.etcd.own_keys import build_probe_key
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Node, build_node
+from quorate.runbook import DrillVerdict
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.prove import ProveRequest, ProveResult
 from quorate.scenario.fault import HiddenFiles, NetworkCut, StoppedProcess, WipedMember
 from quorate.scenario.fields import Mistake, Scenario
@@ -335,21 +337,5 @@ class DamageInput:
     spoiled: DamagedBackup | None = None  # the copy to remove again
 
 
-RUNBOOK = Runbook(
-    name="drill",
-    title="Drill",
-    steps=DRILL_STEPS,
-    endings=(
-        Ending(DrillVerdict.PASSED, 0, Judgement.PASSED, "The drill proved what it was meant to prove."),
-        Ending(
-            DrillVerdict.FINDINGS,
-            3,
-            Judgement.FINDINGS,
-            "The drill proved what it was meant to prove, and has findings to look at.",
-        ),
-        Ending(DrillVerdict.FAILED, 10, Judgement.FAILED, "The drill did not prove what it was meant to prove."),
-        Ending(DrillVerdict.STOPPED, 9, Judgement.STOPPED, "A stop condition or a person ended the drill early."),
-    ),
-    fields=("cluster", "scenario", "clock", "checks", "operations", "findings", "duration_s"),
-    result=DrillResult,
-)
+RUNBOOK = get_runbook("drill")
+PROCEDURE = Procedure(steps=DRILL_STEPS, result=DrillResult)

@@ -20,7 +20,7 @@ from quorate.engine.approved_plan import ApprovedPlan, NodePlan, Step
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.errors import Busy, Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.controllers.controller_hold import ControllerHold
@@ -31,6 +31,7 @@ from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
 from quorate.restore.untried_distributions import UNTRIED_GATE
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.longer_look import list_ways_after_timeouts
 from quorate.runbooks.restore import (
     BAR_STEP,
@@ -241,20 +242,7 @@ def list_frozen_processes(settings: Cluster, node: NodeState) -> tuple[str, ...]
     return tuple(each.unit for each in (etcd, *control) if each.before == FROZEN_STATE)
 
 
-RUNBOOK = Runbook(
-    name="freeze",
-    title="Freeze",
-    steps=FREEZE_STEPS,
-    endings=(
-        Ending(
-            "frozen",
-            0,
-            Judgement.PASSED,
-            "etcd and the control plane are stopped, and stay so after a reboot until `quorate thaw` starts them.",
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "steps"),
-    result=OperationResult,
-    gates=(*list_gate_ids(FREEZE_GATES), UNTRIED_GATE),
+RUNBOOK = get_runbook("freeze")
+PROCEDURE = Procedure(
+    steps=FREEZE_STEPS, result=OperationResult, gates=(*list_gate_ids(FREEZE_GATES), UNTRIED_GATE), plan=plan_freeze
 )

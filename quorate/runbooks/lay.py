@@ -13,7 +13,7 @@ from quorate.engine.approved_plan import BundleRef, Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import LayOptions
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.errors import NoAnswer, Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -27,6 +27,7 @@ from quorate.remote.command import Node, build_node
 from quorate.restore.former_members import list_url_hosts
 from quorate.restore.mount_gate import require_mounts
 from quorate.restore.node_plans import build_node_plan
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import build_fence_plan, find_frozen_processes, require_unclaimed
 from quorate.runbooks.restore import build_snapshot_ref
 
@@ -312,20 +313,5 @@ def select_own_urls(urls: Iterable[str], member: Member) -> Iterator[str]:
     yield from own or urls
 
 
-RUNBOOK = Runbook(
-    name="lay",
-    title="Restore of lost files",
-    steps=LAY_STEPS,
-    endings=(
-        Ending(
-            "laid",
-            0,
-            Judgement.PASSED,
-            "The missing files of the node were restored from the bundle. Existing files were not changed.",
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("snapshot", "member", "duration_s", "steps"),
-    result=OperationResult,
-    question="Restore the lost files on a node of",
-)
+RUNBOOK = get_runbook("lay")
+PROCEDURE = Procedure(steps=LAY_STEPS, result=OperationResult)

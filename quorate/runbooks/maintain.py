@@ -12,7 +12,7 @@ from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import NoAnswer
 from quorate.etcd.defragmentation import estimate_defragmentation_s, needs_drain
@@ -23,6 +23,7 @@ from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.rolling.api_servers import list_api_processes, plan_drains
 from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gates
 from quorate.rolling.rolling_gates import RollingContext
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, READY_STEP, build_api_plan, build_member_plan
@@ -64,7 +65,6 @@ DISARM_CORRUPT_STEP = Step(
     "cluster",
     patience_s=900,
 )
-FULL_OUTCOME = "full"
 
 
 def plan_maintain(request: OperationRequest, seen: ClusterState, hashes: Mapping[str, HashKV | NoAnswer]) -> Plan:
@@ -148,22 +148,5 @@ def describe_databases(case: RollingContext) -> Iterator[str]:
         yield f"{case.recent_backup.id} is younger than an hour, so no new backup is taken"
 
 
-RUNBOOK = Runbook(
-    name="maintain",
-    title="Maintenance",
-    steps=MAINTAIN_STEPS,
-    endings=(
-        Ending("maintained", 0, Judgement.PASSED, "The maintenance is done, and the members serve."),
-        Ending(
-            FULL_OUTCOME,
-            3,
-            Judgement.FINDINGS,
-            "The data itself fills the quota, so etcd still refuses writes. Delete objects, or raise the quota.",
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "findings", "steps"),
-    result=OperationResult,
-    serves=True,
-    gates=(*MAINTAIN_GATE_IDS, UNTRIED_GATE),
-)
+RUNBOOK = get_runbook("maintain")
+PROCEDURE = Procedure(steps=MAINTAIN_STEPS, result=OperationResult, gates=(*MAINTAIN_GATE_IDS, UNTRIED_GATE))

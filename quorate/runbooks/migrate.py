@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from quorate.advice import advise
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement
 from quorate.errors import BadInput
 from quorate.rolling.membership_context import MembershipContext
+from quorate.runbook_table import get_runbook
 from quorate.runbooks import scale
 
 
@@ -22,12 +22,5 @@ def plan_migrate(case: MembershipContext) -> Plan:
     return scale.plan_membership(case, RUNBOOK.name)
 
 
-RUNBOOK = replace(
-    scale.RUNBOOK,
-    name="migrate",
-    title="Migration",
-    endings=(
-        Ending("migrated", 0, Judgement.PASSED, "The cluster runs on the new nodes. The old ones keep their data."),
-        *PLANNED_ENDINGS,
-    ),
-)
+RUNBOOK = get_runbook("migrate")
+PROCEDURE = replace(scale.PROCEDURE, plan=plan_migrate)

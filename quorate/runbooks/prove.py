@@ -10,8 +10,8 @@ from quorate.backup.image_programs import API_SERVER
 from quorate.backup.pod_sources import PodSource, list_pod_sources
 from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import Step
+from quorate.engine.procedure import Procedure
 from quorate.engine.recovery_times import Check
-from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
 from quorate.errors import BadInput, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.distribution_files import locate_files
@@ -20,6 +20,7 @@ from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.node.data.data_directory import NodeClaim
 from quorate.remote.command import Node, build_node
+from quorate.runbook_table import get_runbook
 from quorate.sandbox.etcd_server import SANDBOX_CLAIM, SANDBOX_LOCK_DIR, SandboxTrial, build_sandbox_node
 from quorate.sandbox.member_choice import MemberPlacement, MemberSandbox, SandboxMember
 from quorate.sandbox.wording import name_sandbox
@@ -398,22 +399,5 @@ def describe_unserved(why: str) -> str:
     return f"no API server serves what was restored: {why}"
 
 
-RUNBOOK = Runbook(
-    name="prove",
-    title="Proof by a restore",
-    steps=PROVE_STEPS,
-    endings=(
-        Ending(
-            "proved",
-            0,
-            Judgement.PASSED,
-            "etcd was started from the backup in the sandbox, and its data equals the manifest.",
-        ),
-        Ending("degraded", 3, Judgement.FINDINGS, "The backup was restored, but has findings to look at."),
-        Ending("unsound", 3, Judgement.FAILED, "The restored backup does not match its manifest."),
-        FAILED_ENDING,
-    ),
-    fields=("snapshot", "newest", "restored_bytes", "duration_s"),
-    result=ProveResult,
-    scope="a backup restored in the sandbox, separate from the cluster, and removed again",
-)
+RUNBOOK = get_runbook("prove")
+PROCEDURE = Procedure(steps=PROVE_STEPS, result=ProveResult)

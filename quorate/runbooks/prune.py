@@ -15,10 +15,11 @@ from quorate.backup.catalogue import (
 from quorate.backup.marks import UNMARKED, MarkKind, list_mark_names, parse_name_time
 from quorate.backup.retention import RetentionDecision
 from quorate.engine.approved_plan import Step
-from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.inventory.backup_policy import Retention
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
+from quorate.runbook_table import get_runbook
 
 PRUNE_WORKFLOW = "prune"
 ATTEMPT_TIME = timedelta(days=1)  # an older unfinished attempt is dead: a backup's steps time out earlier
@@ -265,18 +266,5 @@ def order_removal(keys: Iterable[str], mark: str) -> tuple[str, ...]:
     )
 
 
-RUNBOOK = Runbook(
-    name="prune",
-    title="Retention run",
-    steps=PRUNE_STEPS,
-    endings=(
-        Ending("pruned", 0, Judgement.PASSED, "The backups that retention no longer keeps were removed."),
-        Ending(
-            "incomplete", 3, Judgement.FINDINGS, "Some backups that retention no longer keeps could not be removed."
-        ),
-        FAILED_ENDING,
-    ),
-    fields=("removed", "strays", "freed_bytes", "kept"),
-    result=PruneResult,
-    cancellable=False,
-)
+RUNBOOK = get_runbook("prune")
+PROCEDURE = Procedure(steps=PRUNE_STEPS, result=PruneResult)

@@ -20,7 +20,7 @@ from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import ReplacementOptions
 from quorate.engine.plan import Plan, split_gates
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.hash_comparison import describe_hashes, find_differing_members
@@ -46,6 +46,7 @@ from quorate.restore.replace_gates import (
     build_replacement_etcd,
 )
 from quorate.restore.untried_distributions import UNTRIED_GATE
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import omit_apis_of, require_unclaimed
 from quorate.runbooks.lay import has_no_data
 from quorate.runbooks.restore import (
@@ -371,22 +372,5 @@ def list_replace_followups(context: ReplaceContext) -> Iterator[str]:
         yield f"replace {old} by {new} in --etcd-servers of every API server"
 
 
-RUNBOOK = Runbook(
-    name="replace-member",
-    title="Member replacement",
-    steps=REPLACE_STEPS,
-    endings=(
-        Ending(
-            "replaced",
-            0,
-            Judgement.PASSED,
-            "The member votes again and has the same data as the others. Any previous data is kept beside it.",
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("member", "duration_s", "steps"),
-    result=OperationResult,
-    gates=(*REPLACE_GATE_IDS, UNTRIED_GATE),
-    serves=True,
-    question="Replace a member of",
-)
+RUNBOOK = get_runbook("replace-member")
+PROCEDURE = Procedure(steps=REPLACE_STEPS, result=OperationResult, gates=(*REPLACE_GATE_IDS, UNTRIED_GATE))

@@ -1,6 +1,6 @@
 """The runbook `restore`: restore a cluster from a snapshot or from the data of one member."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
@@ -37,7 +37,7 @@ from quorate.engine.approved_plan import ApprovedPlan, BundleRef, NodePlan, Snap
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import SLOW_DISK_S_PER_GIB, Plan, split_gates
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Outcome, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.errors import BadInput, NoAnswer, Refusal, Unreachable
 from quorate.etcd.data_loss import LossAccount, RestoreSource
 from quorate.etcd.revision_bump import compute_revision_bump
@@ -82,6 +82,7 @@ from quorate.restore.leaving_members import LEAVE_RULE
 from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.untried_distributions import UNTRIED_GATE
+from quorate.runbook_table import get_runbook
 
 GIB = 2**30
 
@@ -767,38 +768,25 @@ def describe_open_ports(members: tuple[Member, ...], seen: ClusterState) -> Iter
             )
 
 
-def describe_members(seen: ClusterState) -> Iterator[str]:
+def describe_members(seen: ClusterState, without: Collection[str] = ()) -> Iterator[str]:
     """Describe each member in one line: its status, or why it did not answer."""
-    for name, etcd in sorted(seen.etcd.items()):
-        node = seen.nodes.get(name)
+    for name in sorted(seen.etcd.keys() - without):
+        etcd, node = seen.etcd[name], seen.nodes.get(name)
         where = node.reason if isinstance(node, NoAnswer) else "the node answers" if node else "no SSH"
         if isinstance(etcd, NoAnswer):
             yield f"{name}: {where}; etcd does not answer: {etcd.reason}"
         else:
             role = "leader" if etcd.leads else "follower" if etcd.leader else "without a leader"
             yield f"{name}: {where}; etcd {etcd.version} {role}, revision {etcd.revision}, cluster {etcd.cluster_id}"
-    for name, disk in sorted(seen.log_positions.items()):
+    for name in sorted(seen.log_positions.keys() - without):
+        disk = seen.log_positions[name]
         if isinstance(disk, NoAnswer):
             yield f"{name}: its write-ahead log cannot be read ({disk.reason})"
         else:
             yield f"{name}: its write-ahead log {format_log_position(disk)}; committed up to {disk.commit}"
 
 
-RUNBOOK = Runbook(
-    name="restore",
-    title="Restore",
-    steps=RESTORE_STEPS,
-    endings=(
-        Ending(
-            Outcome.RESTORED,
-            0,
-            Judgement.PASSED,
-            "The cluster is restored. Quorate checked the ids and the keys of every member, and wrote through each.",
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("snapshot", "revision", "served_revision", "outage_s", "api_outage_s", "duration_s", "steps"),
-    result=OperationResult,
-    gates=(*RESTORE_GATE_IDS, LEAVE_RULE.id, UNTRIED_GATE),
-    scope="a restore of the cluster itself: an incident, or a rehearsal on it",
+RUNBOOK = get_runbook("restore")
+PROCEDURE = Procedure(
+    steps=RESTORE_STEPS, result=OperationResult, gates=(*RESTORE_GATE_IDS, LEAVE_RULE.id, UNTRIED_GATE)
 )

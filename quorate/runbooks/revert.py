@@ -10,13 +10,15 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.options import RevertOptions
 from quorate.engine.plan import Plan
+from quorate.engine.procedure import Procedure
 from quorate.engine.reversion import Reversion, RevertedItems
-from quorate.engine.runbook import Ending, Judgement, Outcome, Runbook
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.undeletion import Omission
 from quorate.errors import BadInput
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
-from quorate.runbooks.undelete import INCOMPLETE, READING_S, build_approved_plan, check_prefix
+from quorate.runbook import INCOMPLETE
+from quorate.runbook_table import get_runbook
+from quorate.runbooks.undelete import READING_S, build_approved_plan, check_prefix
 
 WRITE_STEP = Step("write", "Write the former versions", "revert.write", "cluster", patience_s=READING_S, commits=True)
 REVERT_PAGE = advise("page", "revert", comment="says what to do about each finding")
@@ -42,7 +44,7 @@ def get_reversion(request: OperationRequest) -> Reversion:
 def plan_revert(request: OperationRequest) -> Plan:
     """Plan what the command has found. The step compares again, and changes no field that the plan does not name."""
     reversion = get_reversion(request)
-    chosen = replace(build_approved_plan(request, RUNBOOK.name, RUNBOOK.steps), reversion=reversion)
+    chosen = replace(build_approved_plan(request, RUNBOOK.name, PROCEDURE.steps), reversion=reversion)
     losses = (describe_overwritten(reversion),) if reversion.items else ()
     return Plan(request.operation, chosen, losses=losses, incident=request.incident, reason=request.reason)
 
@@ -72,19 +74,5 @@ def add_reverted_items(result: OperationResult, receipts: Sequence[Receipt]) -> 
     )
 
 
-RUNBOOK = Runbook(
-    name="revert",
-    title="Return to former versions",
-    question="Revert these in",
-    steps=(WRITE_STEP,),
-    endings=(
-        Ending("reverted", 0, Judgement.PASSED, "The former versions are written."),
-        Ending(INCOMPLETE, 3, Judgement.FINDINGS, "Something is not reverted. The findings name it."),
-        Ending(Outcome.REFUSED, 4, Judgement.NOTHING, "It was refused before anything was changed."),
-        Ending(Outcome.UNDONE, 9, Judgement.NOTHING, "It stopped before it wrote anything."),
-        Ending(Outcome.HELD, 10, Judgement.FAILED, "It stopped halfway. The audit trail names what was written."),
-    ),
-    fields=("items", "left_alone", "kept", "duration_s", "steps"),
-    result=OperationResult,
-    serves=True,
-)
+RUNBOOK = get_runbook("revert")
+PROCEDURE = Procedure(steps=(WRITE_STEP,), result=OperationResult, plan=plan_revert)

@@ -13,7 +13,7 @@ from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
 from quorate.node.facts.certificates import choose_successor_validity
@@ -23,6 +23,7 @@ from quorate.node.tls.authority_files import AuthorityPlaces
 from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
 from quorate.rolling.certificate_ends import THIS_MACHINE, announce_earlier_ends, group_paths, summarize_ends
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
     LAST_STEPS,
@@ -117,10 +118,11 @@ def list_phases(case: AuthorityContext, node_plans: tuple[NodePlan, ...]) -> Ite
     others = case.shared.restarted
     everybody = StepDetail(case.serving, authority=places, other_etcds=others)
     apis = {each.node for each in list_api_processes(case)}
+    nodes_by_program = {ETCD_PROGRAM: set(case.up), API_SERVER_PROGRAM: apis}
     restarts = {
         name: StepDetail(
             case.serving,
-            restarts=(ETCD_PROGRAM,) * (name in case.up) + (API_SERVER_PROGRAM,) * (name in apis),
+            restarts=tuple(program for program, nodes in nodes_by_program.items() if name in nodes),
             authority=replace(places, files=case.list_files(name)),
             other_etcds=others,
         )
@@ -131,7 +133,8 @@ def list_phases(case: AuthorityContext, node_plans: tuple[NodePlan, ...]) -> Ite
     yield from (replace(step, detail=everybody) for step in (ACCEPTED_STEP, OWN_PAIR_STEP))
     for name in restarts:
         yield assign_step(PLACE_STEP, name)
-        yield from (assign_step(SERVED_STEP, name),) * (name in case.up)
+        if name in case.up:
+            yield assign_step(SERVED_STEP, name)
     yield from (assign_step(DISTRUST_STEP, name, detail) for name, detail in restarts.items())
     yield from (replace(step, detail=everybody) for step in (REFUSED_STEP, KEYS_STEP))
 
@@ -166,19 +169,7 @@ def list_authority_followups(case: AuthorityContext) -> Iterator[str]:
     yield "any other client of etcd, such as monitoring, needs the new authority and a certificate that it has signed"
 
 
-RUNBOOK = Runbook(
-    name="rotate-authority",
-    title="Rotation of the certificate authority",
-    steps=AUTHORITY_STEPS,
-    endings=(
-        Ending(
-            "rotated", 0, Judgement.PASSED, "etcd trusts a new authority, and refuses certificates of the old one."
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "findings", "steps"),
-    result=OperationResult,
-    serves=True,
-    gates=list_gate_ids(AUTHORITY_GATES),
-    question="Replace the certificate authority of",
+RUNBOOK = get_runbook("rotate-authority")
+PROCEDURE = Procedure(
+    steps=AUTHORITY_STEPS, result=OperationResult, gates=list_gate_ids(AUTHORITY_GATES), plan=plan_authority
 )

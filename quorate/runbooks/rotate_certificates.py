@@ -16,7 +16,7 @@ from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.errors import Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -29,6 +29,7 @@ from quorate.rolling.certificate_ends import announce_earlier_ends, group_paths,
 from quorate.rolling.certificate_gates import ROTATION_GATE_IDS, ROTATION_GATES, RotationContext
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.rolling.shared_files import list_users_of
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import list_node_plans
@@ -182,9 +183,11 @@ def order_rotation_steps(case: RotationContext, members: tuple[str, ...]) -> Ite
         if step is LAY_STEP:
             yield from (*lays, *checks) if is_repair else in_turn
         elif step is READY_STEP and is_repair:
-            yield from (replace(step, patience_s=OUTAGE_PATIENCE_S, may_skip=True),) * case.can_regain_quorum
+            if case.can_regain_quorum:
+                yield replace(step, patience_s=OUTAGE_PATIENCE_S, may_skip=True)
         elif step is OWN_STEP:
-            yield from (step,) * has_own_files(settings)
+            if has_own_files(settings):
+                yield step
         elif step is not CHECK_STEP and (step is not READY_STEP or settings.kubernetes):
             yield step
 
@@ -254,16 +257,5 @@ def describe_control_plane(case: RotationContext) -> Iterator[str]:
     yield f"not renewed, since they belong to Kubernetes: {files}. The first ends {first}. {advice}"
 
 
-RUNBOOK = Runbook(
-    name="rotate-certificates",
-    title="Rotation of certificates",
-    steps=ROTATE_STEPS,
-    endings=(
-        Ending("rotated", 0, Judgement.PASSED, "The members have new certificates and keys."),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "findings", "steps"),
-    result=OperationResult,
-    gates=ROTATION_GATE_IDS,
-    question="Rotate the certificates of",
-)
+RUNBOOK = get_runbook("rotate-certificates")
+PROCEDURE = Procedure(steps=ROTATE_STEPS, result=OperationResult, gates=ROTATION_GATE_IDS)

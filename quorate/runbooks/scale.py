@@ -15,7 +15,7 @@ from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import BadInput, Refusal
 from quorate.etcd.membership import VoteCount, count_votes
@@ -35,6 +35,8 @@ from quorate.rolling.membership_gates import (
     describe_pods,
     get_membership_gates,
 )
+from quorate.runbook_table import get_runbook
+from quorate.runbooks import restore
 from quorate.runbooks.freeze import omit_apis_of
 from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
 from quorate.runbooks.rolling_plan import (
@@ -171,6 +173,7 @@ def plan_membership(case: MembershipContext, runbook: str) -> Plan:
     )
     gone = {*case.silent_members, *(each.name for each in case.leaving if each.host)}
     api_urls = omit_apis_of(case.settings, gone)
+    new_names = {each.name for each in case.joining}  # that etcd does not run there is no fault
     needless = (COMPARE_STEP.key, READY_STEP.key) if case.is_cleanup else ()  # another fault could fail them
     return replace(
         whole,
@@ -179,9 +182,7 @@ def plan_membership(case: MembershipContext, runbook: str) -> Plan:
             api_urls=api_urls,
             steps=tuple(each for each in whole.chosen.steps if each.key not in needless),
         ),
-        seen=tuple(
-            line for line in whole.seen if not line.startswith(tuple(f"{each.name}:" for each in case.joining))
-        ),
+        seen=(*restore.describe_members(case.seen, without=new_names), *case.describe_uncompared()),
         leaves_fault=case.is_cleanup,
         changes=(*describe_members(case), *whole.changes),
         losses=(*whole.losses, *describe_losses(case)),
@@ -244,7 +245,8 @@ class MembershipOrder:
         case, detail = self.case, StepDetail(self.serving)
         if not case.joins_by_kubeadm(member):
             detail = replace(detail, joiner=self._build_joiner(member))
-            yield from (assign_step(EQUIP_STEP, member.name),) * self._gets_etcd(member)
+            if self._gets_etcd(member):
+                yield assign_step(EQUIP_STEP, member.name)
             yield assign_step(CHECK_STEP, member.name, detail)
         if DISK_RULE.id not in case.request.overrides:
             yield assign_step(DISK_STEP, member.name, detail)
@@ -263,9 +265,11 @@ class MembershipOrder:
             yield assign_step(SWAP_STEP, name)
             yield assign_step(START_STEP, name)
             yield assign_step(PROMOTE_STEP, name, detail)
-            yield from (assign_step(START_API_STEP, name),) * bool(case.settings.control_plane)
+            if case.settings.control_plane:
+                yield assign_step(START_API_STEP, name)
             yield assign_step(UNBAR_STEP, name)
-            yield from (assign_step(UNEQUIP_STEP, name),) * self._gets_etcd(member)
+            if self._gets_etcd(member):
+                yield assign_step(UNEQUIP_STEP, name)
         accepted = tuple(each.key for each in case.list_differences(member))  # without an override the plan refuses
         yield assign_step(PROVE_STEP, name, replace(detail, accepted=accepted))
         self.voters.append(name)
@@ -275,11 +279,14 @@ class MembershipOrder:
         case, name, row = self.case, member.name, self.case.find_row(member)
         assert row, "only listed members leave"
         reachable = name in case.seen.reachable
-        yield from (assign_step(STOP_API_STEP, name),) * bool(reachable and name in self.apis)
+        if reachable and name in self.apis:
+            yield assign_step(STOP_API_STEP, name)
         yield assign_step(REMOVE_STEP, name, StepDetail(self.serving, member_id=row.id))
-        yield from (assign_step(RETIRE_STEP, name),) * (reachable and case.get_unit(name).load == "loaded")
+        if reachable and case.get_unit(name).load == "loaded":
+            yield assign_step(RETIRE_STEP, name)
         self.voters = [each for each in self.voters if each != name]
-        silent = sum(not each.learner and each.name not in case.up for each in case.staying_rows) * case.is_cleanup
+        staying = case.staying_rows if case.is_cleanup else ()
+        silent = sum(not each.learner and each.name not in case.up for each in staying)
         self.votes.append(f"without {name}: {VoteCount(len(self.voters) + silent, len(self.voters))}")
 
     def _follow(self, *, without: list[str]) -> Iterator[Step]:
@@ -381,17 +388,7 @@ def describe_retirement(case: MembershipContext, member: Member) -> Iterator[str
         )
 
 
-RUNBOOK = Runbook(
-    name="scale",
-    title="Scaling",
-    steps=SCALE_STEPS,
-    endings=(
-        Ending("scaled", 0, Judgement.PASSED, "The cluster has the planned members."),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "findings", "steps"),
-    result=OperationResult,
-    serves=True,
-    gates=(*list_gate_ids(MEMBERSHIP_GATES), DISK_RULE.id),
-    changes_members=True,
+RUNBOOK = get_runbook("scale")
+PROCEDURE = Procedure(
+    steps=SCALE_STEPS, result=OperationResult, gates=(*list_gate_ids(MEMBERSHIP_GATES), DISK_RULE.id), plan=plan_scale
 )

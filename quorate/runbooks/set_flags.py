@@ -9,7 +9,7 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
 from quorate.etcd.tunable_flags import EXPERIMENTAL, QUOTA_FLAG
@@ -23,6 +23,7 @@ from quorate.node.flags.installers import find_installer
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.flags_context import CHECK_VERB, FlagsContext
 from quorate.rolling.flags_gates import AT_ONCE_GATES, FLAGS_GATES
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.maintain import DISARM_STEP
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
@@ -56,7 +57,11 @@ def plan_set_flags(case: FlagsContext) -> Plan:
     record = [f"kubeadm's record: {ETCD_ARGUMENTS_FIELD}.{flag}={value}" for flag, value in recorded.items()]
     return replace(
         whole,
-        changes=(*describe_file_differences(case, edits), *record, *["the alarm NOSPACE is cleared"] * case.nospace),
+        changes=(
+            *describe_file_differences(case, edits),
+            *record,
+            *(["the alarm NOSPACE is cleared"] if case.nospace else []),
+        ),
         losses=AT_ONCE_LOSSES if case.restarts_at_once else whole.losses,
         afterwards=(*list_overwriters(case, edits), *warn_of_old_names(recorded)),
     ).with_announcements(announce_values(case, recorded))
@@ -128,19 +133,10 @@ def announce_values(case: FlagsContext, recorded: dict[str, str]) -> Iterator[An
         yield Announcement(Kind.QUOTA, new=case.requested_values[QUOTA_FLAG])
 
 
-RUNBOOK = Runbook(
-    name="set-flags",
-    title="Change of the flags",
+RUNBOOK = get_runbook("set-flags")
+PROCEDURE = Procedure(
     steps=(*FIRST_STEPS, SWITCH_STEP, CLEAR_ALARM_STEP, RECORD_STEP, *LAST_STEPS),
-    endings=(
-        Ending(
-            "configured", 0, Judgement.PASSED, "Every member runs with the new values, and all hold the same data."
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "findings", "steps"),
     result=OperationResult,
-    serves=True,
     gates=list_gate_ids(FLAGS_GATES),
-    question="Change the flags of",
+    plan=plan_set_flags,
 )

@@ -9,13 +9,14 @@ from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, l
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import MemberOptions
 from quorate.engine.plan import Plan, split_gates
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import StepDetail
 from quorate.node.facts.probe import UnitState
 from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.restore.mount_gate import build_mount_gate
 from quorate.rolling.rolling_gates import ROLLING_GATES, RollingContext
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import assign_step, build_member_plan
@@ -95,15 +96,5 @@ def plan_start(request: OperationRequest[MemberOptions], seen: ClusterState) -> 
     )
 
 
-RUNBOOK = Runbook(
-    name="start-member",
-    title="Start of a member",
-    steps=START_STEPS,
-    plan=plan_start,
-    endings=(Ending("started", 0, Judgement.PASSED, "The member votes and serves reads again."), *PLANNED_ENDINGS),
-    fields=("member", "duration_s", "steps"),
-    result=OperationResult,
-    serves=True,
-    gates=list_gate_ids(START_GATES),
-    question="Start a member of",
-)
+RUNBOOK = get_runbook("start-member")
+PROCEDURE = Procedure(steps=START_STEPS, result=OperationResult, gates=list_gate_ids(START_GATES), plan=plan_start)

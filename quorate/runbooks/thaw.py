@@ -9,7 +9,7 @@ from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import GateRule, Override
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.plan import Plan, split_gates
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.errors import Refusal
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import SupervisedProcess
@@ -152,15 +152,4 @@ def set_earlier_state(unit: SupervisedProcess, ran: dict[str, str]) -> Supervise
     return replace(unit, before=ran.get(unit.unit, "active")) if unit.before == FROZEN_STATE else unit
 
 
-RUNBOOK = Runbook(
-    name="thaw",
-    title="Thaw",
-    steps=THAW_STEPS,
-    endings=(
-        Ending("thawed", 0, Judgement.PASSED, "The processes that ran before the freeze run again."),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "steps"),
-    result=OperationResult,
-    gates=(IMPOSTOR_RULE.id,),
-)
+PROCEDURE = Procedure(steps=THAW_STEPS, result=OperationResult, gates=(IMPOSTOR_RULE.id,), plan=plan_thaw)

@@ -9,7 +9,7 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.inventory.models import Cluster
 from quorate.node.leftovers import Leftover
 from quorate.restore.mount_gate import require_mounts
@@ -100,11 +100,4 @@ def plan_tidy(request: OperationRequest[TidyOptions], seen: ClusterState, rows: 
     return replace(build_fence_plan(request, seen, "tidy", TIDY_STEPS, node_plans), losses=losses)
 
 
-RUNBOOK = Runbook(
-    name="tidy",
-    title="Removal of kept data",
-    steps=TIDY_STEPS,
-    endings=(Ending("tidied", 0, Judgement.PASSED, "The data named in the plan was removed."), *PLANNED_ENDINGS),
-    fields=("duration_s", "steps"),
-    result=OperationResult,
-)
+PROCEDURE = Procedure(steps=TIDY_STEPS, result=OperationResult)

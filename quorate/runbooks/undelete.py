@@ -16,20 +16,22 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.plan import Gate, Plan, split_gates
-from quorate.engine.runbook import Ending, Judgement, Outcome, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.errors import BadInput
 from quorate.inventory.models import Cluster
 from quorate.node.controllers.controller_pause import find_controller_manager
 from quorate.restore.untried_distributions import UNTRIED_GATE
+from quorate.runbook import INCOMPLETE, Outcome
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.restore import build_snapshot_ref
 from quorate.undelete.differences import MISSING_REASON, advise_mending
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE
 from quorate.undelete.exact_way import WATCH_S, ExactWay, choose_watch_s
 from quorate.undelete.rights import Right
 
-INCOMPLETE, UNCHANGED = "incomplete", "unchanged"
+UNCHANGED = "unchanged"
 READING_S = 3600.0  # to restore a backup in the sandbox, as in a proof
 SERVER_RESTART_S = 30
 NAMESPACE_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
@@ -296,7 +298,8 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
         lost = [each for each in lost if each.subject not in created]
     explained = {each.subject for each in (*lost, *done.failed)}
     for each in (each for report in reports for each in report.lost):
-        lost += [each] * bool(each.fields or each.subject not in explained)
+        if each.fields or each.subject not in explained:
+            lost.append(each)
         explained.add(each.subject)
     done = replace(
         done,
@@ -329,7 +332,7 @@ def describe_losses(done: UndeletedObjects) -> Iterator[str]:
     for each in done.lost:
         is_back = each.subject in created and each.reason != MISSING_REASON
         label = "back, but different" if is_back else "exists, but differs" if each.fields else "not back"
-        yield f"{label}: {each}{f'; to mend it: {each.next}' * bool(each.next)}"
+        yield f"{label}: {each}; to mend it: {each.next}" if each.next else f"{label}: {each}"
 
 
 def get_source_revision(plan: Plan) -> int:
@@ -338,39 +341,9 @@ def get_source_revision(plan: Plan) -> int:
     return moment.revision if moment else plan.chosen.snapshot.revision
 
 
-RUNBOOK = Runbook(
-    name="undelete",
-    title="Recovery of deleted objects",
-    question="Bring these back in",
+RUNBOOK = get_runbook("undelete")
+PROCEDURE = Procedure(
     steps=(*FENCED_STEPS, PAUSE_STEP, RESUME_STEP, CREATE_STEP),
-    endings=(
-        Ending("undeleted", 0, Judgement.PASSED, "The comparison shows that it is back. Nothing was overwritten."),
-        Ending(
-            INCOMPLETE,
-            3,
-            Judgement.FINDINGS,
-            "Something is not back as it was. The findings name it.",
-        ),
-        Ending(Outcome.REFUSED, 4, Judgement.NOTHING, "It was refused before anything was changed."),
-        Ending(Outcome.UNDONE, 9, Judgement.NOTHING, "It stopped, and the deleted objects are still missing."),
-        Ending(Outcome.HELD, 10, Judgement.FAILED, "It stopped halfway. The same command creates the rest."),
-    ),
-    fields=(
-        "snapshot",
-        "revision",
-        "namespace",
-        "created",
-        "bound",
-        "existing",
-        "replaced",
-        "lost",
-        "failed",
-        "left_out",
-        "keys",
-        "duration_s",
-        "steps",
-    ),
     result=OperationResult,
-    serves=True,
     gates=(*list_gate_ids(UNDELETE_GATES), UNTRIED_GATE),
 )

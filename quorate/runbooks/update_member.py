@@ -12,7 +12,7 @@ from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import GateRule, Override, list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import FormerAddress, StepDetail
 from quorate.errors import Refusal
 from quorate.kubernetes.kubeadm_config import read_external_endpoints
@@ -22,6 +22,7 @@ from quorate.rolling.address_gates import ADDRESS_GATES, AddressContext
 from quorate.rolling.api_servers import get_host, list_api_processes
 from quorate.rolling.certificate_ends import announce_earlier_ends
 from quorate.rolling.certificate_gates import RotationContext
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.rolling_plan import (
     API_STEP,
     FIRST_STEPS,
@@ -169,18 +170,7 @@ def check_address_signers(contexts: tuple[AddressContext, RotationContext]) -> s
 SIGNER_RULE = GateRule("signer", check_address_signers, Override.NEVER)
 
 
-RUNBOOK = Runbook(
-    name="update-member",
-    title="Change of a member's address",
-    steps=UPDATE_STEPS,
-    endings=(
-        Ending("updated", 0, Judgement.PASSED, "The member serves at its new address, with its id and its data."),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("member", "duration_s", "findings", "steps"),
-    result=OperationResult,
-    serves=True,
-    gates=list_gate_ids(ADDRESS_GATES),
-    changes_members=True,
-    question="Change the address of a member of",
+RUNBOOK = get_runbook("update-member")
+PROCEDURE = Procedure(
+    steps=UPDATE_STEPS, result=OperationResult, gates=list_gate_ids(ADDRESS_GATES), plan=plan_update
 )

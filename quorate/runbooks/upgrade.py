@@ -14,7 +14,7 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import PLANNED_ENDINGS, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.engine.step_detail import StepDetail
 from quorate.errors import Refusal
 from quorate.kubernetes.kubeadm_config import has_local_etcd
@@ -28,6 +28,7 @@ from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.etcd_pin import UNPIN_COMMAND, describe_pin
 from quorate.rolling.upgrade_context import UpgradeContext
 from quorate.rolling.upgrade_gates import UPGRADE_GATES
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.rolling_plan import (
     FIRST_STEPS,
     LAST_STEPS,
@@ -223,19 +224,7 @@ def list_followups(case: UpgradeContext) -> Iterator[str]:
         yield "hold the distribution's packages of etcd: an update of them would bring back their version"
 
 
-RUNBOOK = Runbook(
-    name="upgrade",
-    title="Upgrade",
-    steps=UPGRADE_STEPS,
-    endings=(
-        Ending(
-            "upgraded", 0, Judgement.PASSED, "Every member runs the requested version, and all hold the same data."
-        ),
-        *PLANNED_ENDINGS,
-    ),
-    fields=("duration_s", "findings", "steps"),
-    result=OperationResult,
-    serves=True,
-    gates=list_gate_ids(UPGRADE_GATES),
-    question="Change the version of",
+RUNBOOK = get_runbook("upgrade")
+PROCEDURE = Procedure(
+    steps=UPGRADE_STEPS, result=OperationResult, gates=list_gate_ids(UPGRADE_GATES), plan=plan_upgrade
 )

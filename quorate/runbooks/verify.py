@@ -11,9 +11,10 @@ from quorate.advice import Advice
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.continuous.log_index import LogIndex
 from quorate.engine.approved_plan import Step
-from quorate.engine.runbook import FAILED_ENDING, Ending, Judgement, Runbook
+from quorate.engine.procedure import Procedure
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
+from quorate.runbook_table import get_runbook
 
 VERIFY_WORKFLOW = "verify"
 UNTRUSTED_LISTED_MAX = 10  # the newest ones are listed; `quorate snapshots ls` shows all
@@ -218,10 +219,11 @@ def add_damage(
     found = {key: each for key, each in by_key.items() if key not in accepted}
     first_old = next((each for each in found.values() if each.is_old), None)
     hint = f". No newer backup depends on it, so you can accept it: {accept}"
+    messages = (each.message + hint if each is first_old else each.message for each in found.values())
     return replace(
         result,
         outcome="unsound" if found else result.outcome,
-        findings=(*(each.message + hint * (each is first_old) for each in found.values()), *result.findings),
+        findings=(*messages, *result.findings),
         notes=(*result.notes, *notes),
         damage=tuple(found),
     )
@@ -255,22 +257,5 @@ def build_verify_result(
     )
 
 
-RUNBOOK = Runbook(
-    name="verify",
-    title="Verification of backups",
-    steps=VERIFY_STEPS,
-    endings=(
-        Ending("sound", 0, Judgement.PASSED, "Every verified backup matches its manifest."),
-        Ending("degraded", 3, Judgement.FINDINGS, "No damage was found, but something could not be checked."),
-        Ending(
-            "unsound",
-            3,
-            Judgement.FAILED,
-            "A backup, or the change log, is not as it should be.",
-        ),
-        FAILED_ENDING,
-    ),
-    fields=("verified", "quarantined", "newest", "verified_bytes", "log_proved"),
-    result=VerifyResult,
-    cancellable=False,
-)
+RUNBOOK = get_runbook("verify")
+PROCEDURE = Procedure(steps=VERIFY_STEPS, result=VerifyResult)

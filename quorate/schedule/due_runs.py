@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.engine.operation import OperationRequest, OperationResult, build_operation_request
 from quorate.engine.options import NO_OPTIONS
-from quorate.engine.runbook import Outcome
 from quorate.inventory.models import Inventory
+from quorate.runbook import Outcome
 from quorate.runbooks.backup import BackupResult
 from quorate.runbooks.drill import DrillRequest, DrillResult
 from quorate.runbooks.prove import ProveRequest, build_prove_request

@@ -3,7 +3,9 @@
 from dataclasses import dataclass
 
 DEFAULT_ROOT = "quorate"  # for inventories without an `id`
-BACKUP_TASK, MAINTAIN_TASK = "backup", "maintain"  # last part of schedule ids; that of drills is `drill/SCENARIO`
+# The last part of schedule ids; that of drills is `drill/SCENARIO`.
+BACKUP_TASK = "backup"
+MAINTAIN_TASK = "maintain"
 DUE_WORKFLOWS = ("backup.due", "drill.due", "maintain.due")  # what schedules start
 STEPS_QUEUE, STREAMS_QUEUE, SCHEDULED_QUEUE, PLACES_QUEUE = "steps", "streams", "scheduled", "places"
 

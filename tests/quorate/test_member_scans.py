@@ -4,27 +4,28 @@ import pytest
 
 from quorate.backup.catalogue import LiveKeyCounts
 from quorate.engine.member_scans import describe_scans, is_listing_unnoticed
-from quorate.runbooks import get_runbook
+from quorate.engine.procedure import load_procedure
+from quorate.runbook_table import get_runbook
 from tests.support.backup_steps import BackupRun
 
 
 @pytest.mark.parametrize("name", ["restore", "replace-member", "maintain", "scale", "upgrade", "undelete", "revert"])
 def test_operation_that_scans_says_so_in_one_line(name: str) -> None:
-    assert len(describe_scans(get_runbook(name).steps)) == 1
+    assert len(describe_scans(load_procedure(get_runbook(name)).steps)) == 1
 
 
 @pytest.mark.parametrize("name", ["freeze", "thaw", "tidy", "lay", "start-member", "rotate-certificates"])
 def test_operation_without_a_scan_names_none(name: str) -> None:
-    assert describe_scans(get_runbook(name).steps) == ()
+    assert describe_scans(load_procedure(get_runbook(name)).steps) == ()
 
 
 def test_automatic_operation_names_only_the_scans_that_it_makes() -> None:
-    steps = get_runbook("maintain").steps
+    steps = load_procedure(get_runbook("maintain")).steps
     assert "to list keys near the quota and to compare their data" in describe_scans(steps)[0]
     assert describe_scans(steps, is_automatic=True) == (
         "members scan to compact and to defragment; requests may wait meanwhile",
     )
-    assert describe_scans(get_runbook("replace-member").steps, is_automatic=True) == ()
+    assert describe_scans(load_procedure(get_runbook("replace-member")).steps, is_automatic=True) == ()
 
 
 def test_only_a_prefix_with_few_keys_in_the_newest_backup_is_listed_on_a_member() -> None:

@@ -15,13 +15,11 @@ from quorate.drill.authorization import build_drill_request
 from quorate.engine.operation import OperationRequest, RequestPayload, build_operation_request
 from quorate.engine.options import (
     NO_OPTIONS,
-    OPTIONS_BY_RUNBOOK,
     CertificateOptions,
     FlagOptions,
     LayOptions,
     MemberOptions,
     MembershipOptions,
-    Options,
     ReplacementOptions,
     RestoreOptions,
     RevertOptions,
@@ -29,11 +27,12 @@ from quorate.engine.options import (
     UndeleteOptions,
     UpgradeOptions,
     UpgradeTarget,
+    get_options_type,
 )
 from quorate.engine.reversion import Reversion, RevertItem
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.inventory.machines import Authority
-from quorate.runbooks import list_runbooks
+from quorate.runbook_table import get_runbook, list_runbooks
 from quorate.schedule.due_runs import build_due_maintenance
 from tests.support.edited_inventory import build_inventory
 from tests.support.released import RELEASED
@@ -81,7 +80,7 @@ def read_recorded_request(path: Path) -> bytes:
 
 @pytest.mark.parametrize("runbook", RUNBOOKS)
 def test_options_travel_in_the_flat_fields_of_their_names(runbook: str) -> None:
-    options = next(each for each in EXAMPLES if type(each) is OPTIONS_BY_RUNBOOK.get(runbook, Options))
+    options = next(each for each in EXAMPLES if type(each) is get_options_type(get_runbook(runbook)))
     request = build_operation_request(build_inventory(), "demo", options, operation=f"{runbook}-1", actor="ann")
     values = {each.name: getattr(options, each.name) for each in fields(options)}
     flat = RequestPayload(request.operation, "demo", request.settings, request.store, "ann", **values)

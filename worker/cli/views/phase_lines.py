@@ -4,12 +4,13 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from quorate.runbook import Phase
 from quorate.text.control_characters import show_on_one_line
 from quorate.text.quantities import format_clock, format_seconds, format_size
 from quorate.text.released_strings import parse_decisions, reword_step_title
 from worker.cli.views.step_tree import format_step_line
 from worker.service.operations.open_operation import parse_transfer
-from worker.service.text.phases import Phase, list_phases
+from worker.service.text.phases import list_phases
 from worker.service.text.steps import PlaceActivity, combine_states, get_step_title
 
 if TYPE_CHECKING:

@@ -28,15 +28,15 @@ from worker.service.text.plan_summary import describe_approval_need
 
 def render_plan_details(plan: Plan, style: ViewStyle) -> str:
     """Render all but the gates that refuse."""
-    match plan.chosen.runbook:
-        case "restore":
-            return render_restore_plan(plan, style)
-        case "replace-member":
-            return render_replace_plan(plan, style.paint)
-        case "undelete":
-            return render_undelete_plan(plan, style.paint)
-        case "lay":
-            return render_lay_plan(plan, style.paint)
+    abilities = plan.chosen.abilities
+    if abilities.restores_cluster:
+        return render_restore_plan(plan, style)
+    if abilities.replaces_member:
+        return render_replace_plan(plan, style.paint)
+    if abilities.restores_deleted:
+        return render_undelete_plan(plan, style.paint)
+    if abilities.restores_files:
+        return render_lay_plan(plan, style.paint)
     return render_usual_plan(plan, style.paint)
 
 

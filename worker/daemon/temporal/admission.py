@@ -13,6 +13,7 @@ from quorate.admission.requests import AnyRequest, admit_adoption, admit_request
 from quorate.engine.operation import OperationRequest
 from quorate.errors import OtherInventory, Refusal
 from quorate.inventory.models import Cluster
+from quorate.runbook_table import get_abilities
 from quorate.runbooks.adopt import NodeTraces, find_adoption_point
 from quorate.runbooks.drill import DrillRequest
 from quorate.scenario.fields import parse_scenario
@@ -60,7 +61,7 @@ class AdmissionActivity:
                 return self.admit_adoption(kind, request, settings)
             if path_exists(settings.operations / request.operation):
                 raise Refusal(f"an earlier operation has the id {request.operation}; nothing was started")
-            if kind == "restore" and isinstance(request, OperationRequest):
+            if get_abilities(kind).restores_cluster and isinstance(request, OperationRequest):
                 return admit_restore(
                     request, settings.inventory, RemovedMemberNotes(settings.state).read(request.cluster)
                 )

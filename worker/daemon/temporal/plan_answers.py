@@ -11,11 +11,11 @@ from temporalio import activity
 from activities.engine.store_wrappers import ANSWER_S
 from quorate.engine.before_and_after import LOOK_S
 from quorate.engine.operation import OperationError
-from quorate.engine.operation_lock import Lock
 from quorate.engine.plan import Plan
 from quorate.engine.plan_query import ANSWER_ACTIVITY, PlanAnswer, PlanQuery
 from quorate.errors import QuorateError, Refusal
-from quorate.runbooks import get_runbook
+from quorate.runbook import Lock
+from quorate.runbook_table import get_runbook
 from worker.daemon.temporal.admission import AdmissionActivity
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring

@@ -3,15 +3,14 @@
 from dataclasses import replace
 
 from quorate.advice import Advice
+from quorate.runbook_table import NODE_COMMANDS
 
 # A test compares this with the command line, which the console cannot import.
 COMMANDS_WITH_ACTOR = frozenset(
     {
         *("init", "console", "reload", "fetch-etcd", "hosts trust", "preflight", "backup", "drill start"),
-        *("restore", "undelete", "revert", "freeze", "thaw", "replace-member", "start-member", "lay", "tidy"),
-        *("defrag", "maintain", "rotate-certificates", "rotate-authority"),
-        *("scale", "update-member", "migrate", "upgrade", "set-flags"),
-        *("approve", "retry", "skip", "rollback", "abort", "cancel", "adopt"),
+        *NODE_COMMANDS,
+        *("approve", "retry", "skip", "rollback", "abort", "cancel", "adopt", "defrag"),
         *("snapshots verify", "snapshots prune", "snapshots import", "snapshots extract", "snapshots browse"),
         *("snapshots protect", "snapshots unprotect", "schedule pause", "schedule resume", "report make"),
     }

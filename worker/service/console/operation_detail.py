@@ -10,14 +10,13 @@ from typing import Any, cast
 from temporalio.client import WorkflowQueryFailedError
 from temporalio.service import RPCError
 
-from quorate.engine.operation_lock import get_lock
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import Outcome
+from quorate.runbook import Outcome
+from quorate.runbook_table import get_lock, get_operation_kind
 from worker.runtime.operations_client import STATUS_TIMEOUT, OperationRun, OperationsClient, OperationStatus
 from worker.service.health.fleet import Fleet
 from worker.service.operations.operations_list import read_time_span
 from worker.service.records.report_input import get_record_cluster
-from worker.service.records.results import get_operation_kind
 from worker.state.operation_record import OperationRecord, parse_start_time, read_plan
 
 INDEX_DELAY_S, INDEX_POLL_S = 4.0, 0.25

@@ -11,30 +11,15 @@ from quorate.continuous.moment_choice import MomentChoice, parse_moment_choice
 from quorate.engine.options import LayOptions, Options, RestoreOptions, build_options
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.errors import BadInput
+from quorate.runbook import NAME_ARGUMENT, SCOPE_FLAGS, SOURCE_FLAGS, Abilities
+from quorate.runbook_table import RUNBOOKS, get_abilities, get_runbook
 from worker.inventory_file import Settings
 from worker.service.mistakes.revert import RevertQuery
 from worker.service.operations.requests import choose_default_moment
 
-NAME = ""  # in place of a flag: an argument after the cluster
-SOURCE_FLAGS = ("--snapshot", "--at", "--revision", "--from-member", "--from-kept")
-SCOPE_FLAGS = ("--namespace", "--prefix", "--cluster-scoped")
 SWITCHES = ("--cluster-scoped", "--exact", "--on-member")
 GATE_FLAGS = ("--override-gate", "--reason")
-FLAGS_BY_RUNBOOK = {
-    "restore": (*SOURCE_FLAGS, "--store", "--without", "--powered-off"),
-    "undelete": (*SCOPE_FLAGS, "--store", "--deletion", "--exact", "--on-member"),
-    "revert": (*SCOPE_FLAGS, "--store", "--revision", NAME),
-    "replace-member": (NAME,),
-    "start-member": (NAME,),
-    "lay": ("--node",),
-    "scale": ("--remove",),
-    "freeze": (),
-    "thaw": (),
-    "maintain": (),
-    "rotate-certificates": (),
-}
-# Without it, the planner would search the whole change log and every backup.
-NEEDED_FLAG_BY_RUNBOOK = {"undelete": "--deletion", "revert": "--revision"}
+FLAGS_BY_RUNBOOK = {each.name: each.console_flags for each in RUNBOOKS if each.console_flags is not None}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +31,13 @@ class PlanCommand:
     options: tuple[tuple[str, str], ...] = ()  # flag and value; a switch has itself as its value
 
     @property
+    def abilities(self) -> Abilities:
+        return get_abilities(self.runbook)
+
+    @property
     def words(self) -> tuple[str, ...]:
         """The words after the cluster."""
-        pairs = ((value,) if flag in {NAME, *SWITCHES} else (flag, value) for flag, value in self.options)
+        pairs = ((value,) if flag in {NAME_ARGUMENT, *SWITCHES} else (flag, value) for flag, value in self.options)
         return tuple(word for pair in pairs for word in pair)
 
     @property
@@ -83,14 +72,16 @@ def parse_plan_command(cluster: str, text: str) -> PlanCommand:
     if (flags := FLAGS_BY_RUNBOOK.get(command.runbook)) is None:
         raise BadInput(f"command {command.runbook!r}: expected one of {', '.join(FLAGS_BY_RUNBOOK)}")
     for word in words:
-        flag = word if word.startswith("-") else NAME
-        is_second_member = flag == NAME and command.runbook != "revert" and command.get_value(NAME)
+        flag = word if word.startswith("-") else NAME_ARGUMENT
+        is_second_member = (
+            flag == NAME_ARGUMENT and not command.abilities.restores_versions and command.get_value(NAME_ARGUMENT)
+        )
         if flag not in {*flags, *GATE_FLAGS} or is_second_member:
             raise BadInput(f"the console cannot plan {command.runbook} with {word!r}; use --dry-run in a terminal")
-        if not (value := word if flag in {NAME, *SWITCHES} else next(words, "")):
+        if not (value := word if flag in {NAME_ARGUMENT, *SWITCHES} else next(words, "")):
             raise BadInput(f"{flag or 'an argument'} needs a value")
         command = command.with_option(flag, value)
-    needed = NEEDED_FLAG_BY_RUNBOOK.get(command.runbook)
+    needed = get_runbook(command.runbook).needed_flag
     if needed and not (command.get_number(needed) and len(command.list_values(*SCOPE_FLAGS)) == 1):
         raise BadInput(f"the console plans {command.runbook} only with {needed} and one of {', '.join(SCOPE_FLAGS)}")
     return command
@@ -114,10 +105,12 @@ def read_moment(command: PlanCommand) -> MomentChoice | None:
 
 def read_node_options(settings: Settings, command: PlanCommand) -> Options:
     """Read the options of a runbook that changes nodes."""
-    if command.runbook == "lay":
+    if command.abilities.restores_files:
         return LayOptions(command.get_value("--node"))
-    if command.runbook != "restore":
-        return build_options(command.runbook, member=command.get_value(NAME), remove=command.list_values("--remove"))
+    if not command.abilities.restores_cluster:
+        return build_options(
+            command.runbook, member=command.get_value(NAME_ARGUMENT), remove=command.list_values("--remove")
+        )
     is_source_named = bool(command.list_values(*SOURCE_FLAGS))
     return RestoreOptions(
         snapshot=command.get_value("--snapshot") or LATEST,
@@ -142,4 +135,4 @@ def read_undelete_choice(settings: Settings, command: PlanCommand) -> UndeleteCh
 
 def read_revert_query(command: PlanCommand) -> RevertQuery:
     namespace, prefix = command.get_value("--namespace"), command.get_value("--prefix")
-    return RevertQuery(namespace, prefix, command.list_values(NAME), read_moment(command))
+    return RevertQuery(namespace, prefix, command.list_values(NAME_ARGUMENT), read_moment(command))

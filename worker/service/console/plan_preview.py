@@ -10,13 +10,13 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Undeletion, Untouched
 from quorate.restore.untried_distributions import add_untried_gate
+from quorate.runbook import SOURCE_FLAGS
 from quorate.runbooks import undelete
 from quorate.undelete.targets import list_wanted_keys
 from worker.runtime.wiring import Wiring
 from worker.service.changes import read_deletion
 from worker.service.console.plan_commands import (
     GATE_FLAGS,
-    SOURCE_FLAGS,
     PlanCommand,
     read_node_options,
     read_revert_query,
@@ -78,7 +78,7 @@ def preview_plan(wiring: Wiring, command: PlanCommand, person: str) -> PlanPrevi
 
 def pin_source(command: PlanCommand, plan: Plan) -> PlanCommand:
     """Name the source of a restore, because `latest` may be other data when the person runs the command."""
-    if command.runbook != "restore" or plan.refusals:
+    if not command.abilities.restores_cluster or plan.refusals:
         return command
     words = plan.list_source_options()
     source = zip(words[::2], words[1::2], strict=True)
@@ -88,11 +88,11 @@ def pin_source(command: PlanCommand, plan: Plan) -> PlanCommand:
 def run_planner(wiring: Wiring, command: PlanCommand, person: str) -> PlanPreview:
     settings, cluster, store = wiring.settings, command.cluster, command.get_value("--store")
     requester = Requester(person, command.list_values("--override-gate"), reason="the plan is only read")
-    if command.runbook == "undelete":
+    if command.abilities.restores_deleted:
         choice = read_undelete_choice(settings, command)
         request = build_undelete_request(settings, cluster, requester, choice, store=store)
         return (preview_exact_undelete if choice.is_exact else outline_undelete)(wiring, command, request)
-    if command.runbook == "revert":
+    if command.abilities.restores_versions:
         query = read_revert_query(command)
         request = build_revert_request(settings, cluster, requester, query, store=store)
         return PlanPreview(command, prepare_revert(wiring, request, query).plan)

@@ -4,21 +4,20 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 
-from quorate.engine.runbook import Judgement
 from quorate.errors import BadInput, StillRunning
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metrics import RunOutcome
 from quorate.operation_ids import format_operation_id
 from quorate.report.objectives import judge_outcome
 from quorate.report.recovery_months import MeasuredRecovery
+from quorate.runbook import Judgement
+from quorate.runbook_table import FREQUENT_KINDS, get_operation_abilities, get_operation_kind
 from worker.service.health.fleet import Fleet
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.records.report_input import sort_newest_first
-from worker.service.records.results import get_operation_kind
 from worker.state.operation_record import parse_turn
 
 ALL_KINDS = "all"
-FREQUENT_KINDS = ("backup", "verify", "prune")  # a schedule starts them every hour, so they would hide the others
 FIRST_DAY, LAST_DAY = date(1970, 1, 1), date(9000, 1, 1)
 
 
@@ -111,7 +110,9 @@ def judge_recoveries(
     records: Mapping[str, FinishedOperation],
 ) -> Iterator[tuple[RunOutcome, float | None, Judgement]]:
     """Yield the last run of each drill and restore, its time and its result. A restore within a drill is left out."""
-    ended = {name: each for name, each in records.items() if name.startswith(("drill-", "restore-")) and each.runs}
+    ended = {
+        name: each for name, each in records.items() if each.runs and get_operation_abilities(name).recovers_cluster
+    }
     within_drills = {name for each in ended.values() for run in each.runs for name in run.started}
     for name, each in ended.items():
         if name not in within_drills:

@@ -13,13 +13,13 @@ from dataclasses import dataclass
 
 from quorate.advice import Advice, advise
 from quorate.engine.approval import APPROVAL_NAMESPACE, find_browser_refusal, format_expiry
-from quorate.engine.decisions import CANCEL_EFFECT_BY_KIND, describe_consequence
+from quorate.engine.decisions import describe_consequence
 from quorate.engine.operation import GivenApproval, describe_cancel, find_approval_refusal
-from quorate.engine.operation_lock import get_lock
 from quorate.engine.plan import HoldChoice
 from quorate.errors import BadInput, NotApproved, Refusal, Unreachable
 from quorate.passkeys import PasskeyAssertion, build_challenge, find_passkey_signer, is_passkey_for
 from quorate.ports import SignatureVerifier
+from quorate.runbook_table import find_runbook, get_lock
 from quorate.ssh_signatures import Signer, format_signature
 from quorate.text.actor_names import find_account_refusal
 from worker.runtime.operations_client import OperationsClient
@@ -110,8 +110,8 @@ class SteeringOffer:
 
     @property
     def cancel_effect(self) -> str:
-        if effect := CANCEL_EFFECT_BY_KIND.get(self.detail.kind):
-            return effect
+        if (runbook := find_runbook(self.detail.kind)) and runbook.cancel_effect:
+            return runbook.cancel_effect
         progress = self.detail.status.progress if self.detail.status else None
         return (
             describe_cancel(progress.phase, progress.title)

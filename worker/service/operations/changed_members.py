@@ -4,9 +4,9 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
-from quorate.engine.runbook import RunbookResult
 from quorate.errors import QuorateError
-from quorate.runbooks import get_result_runbook
+from quorate.runbook import RunbookResult
+from quorate.runbook_table import get_result_runbook, list_runbook_names
 from worker.service.settings import read_settings
 from worker.service.threads import start_thread
 
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult
     from quorate.engine.plan import Plan
     from worker.inventory_file import Settings
-
-ADDING_RUNBOOKS = ("scale", "migrate", "replace-member", "restore")
 
 
 async def complete_member_change(
@@ -58,7 +56,8 @@ def is_outdated(result: OperationResult, settings: Settings, cluster: str) -> bo
     """Tell whether a person or a later operation may have brought back a removed member."""
     ended_at = max(((step.started or 0) + (step.duration_s or 0) for step in result.steps), default=0)
     ulid = result.operation.rpartition("-")[2]
-    additions = (path.name for runbook in ADDING_RUNBOOKS for path in settings.operations.glob(f"{runbook}-*"))
+    kinds = list_runbook_names(lambda each: each.adds_members)
+    additions = (path.name for kind in kinds for path in settings.operations.glob(f"{kind}-*"))
     edited_at = settings.get_cluster_file(cluster).stat().st_mtime
     return edited_at > ended_at or any(name.rpartition("-")[2] > ulid for name in additions)
 

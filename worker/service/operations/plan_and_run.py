@@ -11,10 +11,10 @@ from quorate.engine.operation import AdoptedOperation, OperationRequest
 from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
 from quorate.engine.plan_query import PlanQuery
-from quorate.engine.runbook import RunbookResult
 from quorate.errors import Busy, QuorateError
 from quorate.restore.untried_distributions import add_untried_gate
-from quorate.runbooks import get_runbook
+from quorate.runbook import RunbookResult
+from quorate.runbook_table import get_runbook
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 from worker.service.operations.changed_members import complete_member_change
@@ -51,10 +51,11 @@ class Planner:
 
 def make_plan(wiring: Wiring, runbook: str, request: OperationRequest[Any]) -> Plan:
     """Survey the cluster and make the plan. The Temporal server is not asked."""
-    if runbook == "restore":  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
+    row = get_runbook(runbook)
+    if row.restores_cluster:  # `wiring.plan_activities` loads Temporal's library, which `plan restore` does not need
         plan = name_exposed_secrets(wiring.surveyor.plan(request), request)
         return add_untried_gate(plan, request, wiring.list_tried_distributions)
-    return wiring.plan_activities.plan(get_runbook(runbook), request)
+    return wiring.plan_activities.plan(row, request)
 
 
 async def plan_operation(

@@ -53,7 +53,16 @@ def choose_next_command(plan: Plan, typed_command: Advice) -> NextCommand:
             return NextCommand(advise_longer_look(verb, *typed_command.arguments))
         if best.is_lossless and best.id != plan.chosen.runbook:
             return NextCommand(best.advice)
-    return ADVISERS.get(plan.chosen.runbook, advise_after_rolling_refusal)(plan)
+    return advise_by_runbook(plan)
+
+
+def advise_by_runbook(plan: Plan) -> NextCommand:
+    abilities = plan.chosen.abilities
+    if abilities.restores_cluster:
+        return advise_after_refused_restore(plan)
+    if abilities.replaces_member:
+        return advise_after_refused_replacement(plan)
+    return advise_inspection(plan) if abilities.is_for_outage else advise_after_rolling_refusal(plan)
 
 
 def advise_after_refused_restore(plan: Plan) -> NextCommand:
@@ -76,7 +85,7 @@ def advise_after_refused_restore(plan: Plan) -> NextCommand:
 
 def advise_after_refused_replacement(plan: Plan) -> NextCommand:
     """Name what repairs the member or makes room for its replacement, else the command that shows all refusals."""
-    repair = next((way.advice for way in plan.ways if way.id != "replace-member"), None)
+    repair = next((way.advice for way in plan.ways if way.id != plan.chosen.runbook), None)
     if repair:
         return NextCommand(repair)
     is_pod = any(each.etcd.runs_from_image for each in plan.chosen.shares)
@@ -111,16 +120,6 @@ def advise_gate_page(plan: Plan) -> NextCommand:
     first = min(plan.refusals, key=lambda gate: gate.overridable)
     page = advise("page", first.id, comment="explains this gate, and what to do")
     return NextCommand(page, needs_root_options=False)
-
-
-# All other runbooks work on one member after another.
-ADVISERS = {
-    "restore": advise_after_refused_restore,
-    "replace-member": advise_after_refused_replacement,
-    "freeze": advise_inspection,
-    "thaw": advise_inspection,
-    "lay": advise_inspection,
-}
 
 
 def describe_gates(gates: Iterable[Gate]) -> str:

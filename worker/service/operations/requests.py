@@ -15,7 +15,6 @@ from quorate.diagnosis.finding import Remedy
 from quorate.engine.operation import AdoptedOperation, OperationRequest, build_operation_request
 from quorate.engine.options import (
     NO_OPTIONS,
-    OPTIONS_BY_RUNBOOK,
     LayOptions,
     MemberOptions,
     MembershipOptions,
@@ -25,8 +24,10 @@ from quorate.engine.options import (
     UpgradeOptions,
     UpgradeTarget,
     build_options,
+    get_options_type,
 )
 from quorate.engine.plan import Plan
+from quorate.engine.procedure import load_procedure
 from quorate.errors import BadInput
 from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster
@@ -35,13 +36,12 @@ from quorate.node.facts.certificates import normalize_address
 from quorate.node.supervision.supervised_processes import (
     get_etcd_process,
 )
-from quorate.runbooks import get_runbook
+from quorate.runbook_table import get_runbook
 from worker.inventory_file import Settings
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.requester import Requester, check_break_glass, check_gates
 
 HOST_NAME = re.compile(r"([a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*")
-RUNBOOKS_WITHOUT_BACKUP = frozenset({"replace-member", "freeze", "thaw", "lay", "tidy", "undelete", "revert"})
 
 
 def build_request(
@@ -54,7 +54,8 @@ def build_request(
     store: str = "",
 ) -> OperationRequest[Any]:
     """Build the request. BadInput for an unknown name, or for options that do not fit each other or the cluster."""
-    assert type(options) is OPTIONS_BY_RUNBOOK.get(runbook, Options), f"these are not the options of {runbook}"
+    row = get_runbook(runbook)
+    assert type(options) is get_options_type(row), f"these are not the options of {runbook}"
     entry = settings.get_cluster(cluster)
     entry.check_managed(cluster, runbook)
     actor = get_actor(requester.name)
@@ -67,7 +68,7 @@ def build_request(
         check_options(options, cluster, entry),
         operation=make_operation_id(runbook),
         actor=actor,
-        takes_backup=runbook not in RUNBOOKS_WITHOUT_BACKUP,
+        takes_backup=row.takes_backup,
     )
     return replace(
         request,
@@ -80,7 +81,7 @@ def build_request(
 
 def list_gate_ids(runbook: str, cluster: str, options: Options) -> tuple[str, ...]:
     """List the gates that `--override-gate` knows. A restore onto new machines has some of its own."""
-    gate_ids = get_runbook(runbook).gates
+    gate_ids = load_procedure(get_runbook(runbook)).gates
     if isinstance(options, RestoreOptions) and options.get_other_cluster(cluster):
         from quorate.site.gates import SITE_GATE_IDS  # other commands load only their own runbook
 

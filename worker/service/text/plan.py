@@ -47,30 +47,30 @@ def list_plan_actions(plan: Plan) -> list[PlanSection]:
     """Say what the plan does, and where. Its source, its losses and its steps are described apart."""
     changes, quorum = PlanSection("what changes", plan.changes), PlanSection("the quorum", plan.quorum)
     node_plans = plan.chosen.shares
-    match plan.chosen.runbook:
-        case "restore":
-            heading = "at the new site" if any(node_plan.site for node_plan in node_plans) else "since the backup"
-            sections = [PlanSection(heading, plan.changes), describe_restored_hosts(plan), quorum]
-        case "replace-member":
-            sections = [describe_replacement(plan), quorum]
-        case "undelete":
-            sections = list_undeleted_objects(plan)
-        case "revert":
-            sections = list_reverted_items(plan)
-        case "lay":
-            sections = [
-                describe_laid_files(plan),
-                describe_lay_starts(plan),
-                PlanSection("what you do by hand", plan.changes),
-            ]
-        case "freeze" | "thaw":
-            hosts = [describe_frozen_host(plan, node_plan) for node_plan in node_plans]
-            sections = [PlanSection(HOSTS_HEADING, hosts), changes, quorum]
-        case "rotate-certificates":
-            renewals = [line for node_plan in node_plans for line in describe_renewals(node_plan)]
-            sections = [PlanSection("certificates that are renewed, with their keys", renewals), changes, quorum]
-        case _:
-            sections = [changes, quorum]
+    abilities = plan.chosen.abilities
+    if abilities.restores_cluster:
+        heading = "at the new site" if any(node_plan.site for node_plan in node_plans) else "since the backup"
+        sections = [PlanSection(heading, plan.changes), describe_restored_hosts(plan), quorum]
+    elif abilities.replaces_member:
+        sections = [describe_replacement(plan), quorum]
+    elif abilities.restores_deleted:
+        sections = list_undeleted_objects(plan)
+    elif abilities.restores_versions:
+        sections = list_reverted_items(plan)
+    elif abilities.restores_files:
+        sections = [
+            describe_laid_files(plan),
+            describe_lay_starts(plan),
+            PlanSection("what you do by hand", plan.changes),
+        ]
+    elif abilities.stops_cluster or abilities.starts_cluster:
+        hosts = [describe_frozen_host(plan, node_plan) for node_plan in node_plans]
+        sections = [PlanSection(HOSTS_HEADING, hosts), changes, quorum]
+    elif abilities.renews_certificates:
+        renewals = [line for node_plan in node_plans for line in describe_renewals(node_plan)]
+        sections = [PlanSection("certificates that are renewed, with their keys", renewals), changes, quorum]
+    else:
+        sections = [changes, quorum]
     return [each for each in sections if each.lines]
 
 
@@ -176,7 +176,7 @@ def describe_frozen_host(plan: Plan, node_plan: NodePlan) -> str:
     units = (node_plan.etcd, *node_plan.control)
     if node_plan.member in plan.members:  # only the release of held controllers has a step for each member
         actions = f"{node_plan.etcd.unit} restarts with its controllers"
-    elif plan.chosen.runbook == "thaw":
+    elif plan.chosen.abilities.starts_cluster:
         actions = ", ".join(
             f"{unit.unit} {'starts' if unit.before != 'inactive' else 'stays stopped'}" for unit in units
         )
@@ -218,7 +218,7 @@ def list_undeleted_objects(plan: Plan) -> list[PlanSection]:
     creates = [
         name.format_outside(namespace)
         + (f", with its volume {volumes[name]}" if name in volumes else "")
-        + ", through the API" * (name in through_api)
+        + (", through the API" if name in through_api else "")
         for name in undeletion.creates
     ]
     completes = [name.format_outside(namespace) for name in undeletion.completes]
@@ -238,7 +238,7 @@ def list_undeleted_objects(plan: Plan) -> list[PlanSection]:
 def describe_blockers(untouched: Untouched) -> list[str]:
     rest = len(untouched.blockers) - NAMES_SHOWN
     shown = (each.describe_with_command() for each in untouched.blockers[:NAMES_SHOWN])
-    return [*shown, *[f"and {rest} more objects"] * (rest > 0)]
+    return [*shown, f"and {rest} more objects"] if rest > 0 else list(shown)
 
 
 def list_reverted_items(plan: Plan) -> list[PlanSection]:

@@ -11,11 +11,11 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.member_scans import describe_scans
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Untouched
+from quorate.runbook_table import get_runbook
 from quorate.text.actor_names import NOT_VERIFIED
 from quorate.text.quantities import format_size
 from quorate.text.released_strings import reword_step_title
 from worker.service.operations.open_operation import describe_signing_keys
-from worker.service.operations.plans import get_replaced_member
 from worker.service.text.phases import list_phases
 from worker.service.text.plan import (
     describe_blockers,
@@ -30,23 +30,6 @@ from worker.service.text.plan import (
 )
 
 NAMES_MAX = 5  # more objects are counted by their kinds, and more keys or files are cut off
-TITLES = {
-    "restore": "Restore {cluster} on {members}",
-    "freeze": "Freeze {cluster} on {members}",
-    "thaw": "Thaw {cluster} on {members}",
-    "tidy": "Remove kept data of {cluster}",
-    "lay": "Restore the lost files of {members} in {cluster}",
-    "maintain": "Maintain {cluster} on {members}",
-    "rotate-certificates": "Rotate the certificates of {cluster} on {members}",
-    "rotate-authority": "Replace the certificate authority of {cluster} on {members}",
-    "scale": "Scale {cluster}",
-    "migrate": "Migrate {cluster}",
-    "update-member": "Change the address of a member of {cluster}",
-    "upgrade": "Change the version of {cluster} on {members}",
-    "set-flags": "Change the flags of {cluster} on {members}",
-    "start-member": "Start {stepped} of {cluster}",
-    "revert": "Revert changes in {cluster}",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,13 +89,13 @@ def summarize_plan(plan: Plan, now: float) -> PlanSummary:
 
 def format_title(plan: Plan) -> str:
     chosen = plan.chosen
-    if chosen.replaced and chosen.runbook == "replace-member":
-        return f"Replace the member {get_replaced_member(plan)} of {chosen.cluster}"
-    if chosen.undeletion:
-        return f"Undelete in {chosen.cluster}: {describe_undelete_scope(plan)}"
-    members = join_names([node_plan.member for node_plan in chosen.shares])
-    stepped = join_names(plan.members) if plan.members else "a member"
-    return TITLES[chosen.runbook].format(cluster=chosen.cluster, members=members, stepped=stepped)
+    return get_runbook(chosen.runbook).headline.format(
+        cluster=chosen.cluster,
+        members=join_names([node_plan.member for node_plan in chosen.shares]),
+        stepped=join_names(plan.members) if plan.members else "a member",
+        replaced=chosen.replaced.member if chosen.replaced else "",
+        scope=describe_undelete_scope(plan) if chosen.undeletion else "",
+    )
 
 
 def join_names(names: Sequence[str], word: str = "and") -> str:
@@ -148,7 +131,7 @@ def describe_failures(plan: Plan, phases: Sequence[PlannedPhase]) -> Iterator[st
         yield f"A later one waits for your decision{without_rollback}."
     if end and end != point:
         yield f"From {name_place(end, phases)} on, there is no rollback."
-    if (plan.moves_data and not plan.chosen.shares[0].site) or plan.chosen.runbook == "replace-member":
+    if (plan.moves_data and not plan.chosen.shares[0].site) or plan.chosen.abilities.replaces_member:
         yield "The old data is kept."
 
 
@@ -163,23 +146,24 @@ def name_place(step: Step, phases: Sequence[PlannedPhase]) -> str:
 def list_action_facts(plan: Plan) -> Iterator[PlanFact]:
     """Say what the plan changes, as far as its phases do not tell it."""
     chosen = plan.chosen
-    match chosen.runbook:
-        case "restore":
-            yield PlanFact("state", plan.seen if any(node_plan.site for node_plan in chosen.shares) else ())
-            yield PlanFact("without", [join_names(chosen.without)] if chosen.without else (), True)
-            yield PlanFact("declared off", chosen.powered_off, True)
-        case "lay":
-            paths = [path for node_plan in chosen.shares for path, _ in node_plan.lays]
-            yield PlanFact("files", [f"{len(paths)} from the bundle of {chosen.snapshot.id}", shorten_names(paths)])
-            yield PlanFact("starts", [", ".join(describe_lay_starts(plan).lines)])
-        case "thaw":
-            yield PlanFact("nodes", [describe_frozen_host(plan, node_plan) for node_plan in chosen.shares])
-        case "rotate-certificates":
-            renewals = [each for node_plan in chosen.shares for each in node_plan.renews]
-            added = sorted({address for each in renewals for address in each.adds})
-            also = f", also for {', '.join(added)}" if added else ""
-            yield PlanFact("renews", [f"{len(renewals)} certificates, with their keys{also}"])
-    yield PlanFact({"undelete": "how", "lay": "by hand"}.get(chosen.runbook, "changes"), plan.changes)
+    abilities = chosen.abilities
+    if abilities.restores_cluster:
+        yield PlanFact("state", plan.seen if any(node_plan.site for node_plan in chosen.shares) else ())
+        yield PlanFact("without", [join_names(chosen.without)] if chosen.without else (), True)
+        yield PlanFact("declared off", chosen.powered_off, True)
+    elif abilities.restores_files:
+        paths = [path for node_plan in chosen.shares for path, _ in node_plan.lays]
+        yield PlanFact("files", [f"{len(paths)} from the bundle of {chosen.snapshot.id}", shorten_names(paths)])
+        yield PlanFact("starts", [", ".join(describe_lay_starts(plan).lines)])
+    elif abilities.starts_cluster:
+        yield PlanFact("nodes", [describe_frozen_host(plan, node_plan) for node_plan in chosen.shares])
+    elif abilities.renews_certificates:
+        renewals = [each for node_plan in chosen.shares for each in node_plan.renews]
+        added = sorted({address for each in renewals for address in each.adds})
+        also = f", also for {', '.join(added)}" if added else ""
+        yield PlanFact("renews", [f"{len(renewals)} certificates, with their keys{also}"])
+    label = "how" if abilities.restores_deleted else "by hand" if abilities.restores_files else "changes"
+    yield PlanFact(label, plan.changes)
     yield PlanFact("quorum", plan.quorum)
     yield PlanFact("load", describe_scans(chosen.steps, is_automatic=plan.is_automatic))
 
@@ -214,11 +198,11 @@ def list_deciding_facts(plan: Plan, now: float) -> Iterator[PlanFact]:
         return
     if plan.chosen.reversion:
         reverted, left_alone, kept = list_reverted_items(plan)
-        more = len(reverted.lines) - NAMES_MAX
-        yield PlanFact("reverts", [*reverted.lines[:NAMES_MAX], *[f"and {more} more"] * (more > 0)])
+        shown, rest = reverted.lines[:NAMES_MAX], reverted.lines[NAMES_MAX:]
+        yield PlanFact("reverts", [*shown, f"and {len(rest)} more"] if rest else [*shown])
         yield PlanFact("cannot revert", left_alone.lines, True)
         yield PlanFact("keeps", kept.lines, True)
-    if plan.chosen.runbook == "restore":
+    if plan.chosen.abilities.restores_cluster:
         yield PlanFact("from", [summarize_restore_source(plan, now)])
     yield PlanFact("loses", plan.losses, True)
 

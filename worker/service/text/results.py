@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.advice import advise
 from quorate.backup.member_data_id import is_member_data
+from quorate.runbook_table import get_operation_kind
 from quorate.text.quantities import format_seconds, format_size, round_outwards
 from quorate.text.released_strings import APPROVED, mark_decision, parse_decisions
-from worker.service.records.results import get_operation_kind, is_restore
+from worker.service.records.results import is_restore
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult
-    from quorate.engine.runbook import RunbookResult
     from quorate.engine.undeletion import UndeletedObjects
+    from quorate.runbook import RunbookResult
     from quorate.runbooks.backup import BackupResult
     from quorate.runbooks.drill import DrillResult
     from quorate.runbooks.prove import ProveResult
@@ -123,7 +124,7 @@ def list_operation_figures(result: OperationResult) -> Iterator[Fact]:
         "took": result.duration_s,
     }
     texts = {label: format_seconds(value) for label, value in times.items() if value is not None}
-    if result.outage_s is None and "API outage" in texts:
+    if result.outage_s is None and result.api_outage_s is not None:
         texts["API outage"] += ", and the time without a quorum before that"
     yield from texts.items()
     if result.cluster_id:
@@ -236,7 +237,7 @@ def list_proof_facts(result: ProveResult) -> Iterator[Fact]:
 def list_drill_objectives(result: DrillResult) -> Iterator[Fact]:
     """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
     from quorate.drill.outage import measure_drill_outage
-    from quorate.engine.recovery_times import DrillVerdict
+    from quorate.runbook import DrillVerdict
 
     if result.outcome not in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}:
         yield "RTO, RPO", "not counted: the drill did not prove what it was meant to prove"
