@@ -2,7 +2,6 @@
 
 import re
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 
 from quorate.advice import NO_ADVICE, Advice
 from quorate.audit import SignedApproval
@@ -18,6 +17,7 @@ from quorate.text.actor_names import (
     warn_of_unlisted_requester,
 )
 from quorate.text.released_strings import APPROVED, BREAK_GLASS, RecordedDecision, format_decision, parse_actor
+from quorate.text.times import format_iso_time
 
 APPROVAL_NAMESPACE = "quorate-approve"
 
@@ -77,7 +77,8 @@ def format_approval_message(cluster: str, operation: str, awaiting: AwaitedAppro
 
 
 def format_expiry(until: float) -> str:
-    return datetime.fromtimestamp(int(until), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    """Format the expiry as people see and sign it. It is never rounded up."""
+    return format_iso_time(int(until))
 
 
 def judge_approval(check: ApprovalCheck, signature: SshSignature | None, now: float) -> ApprovalVerdict:

@@ -6,8 +6,9 @@ from statistics import median
 
 from quorate.engine.recovery_times import OutageGap, ProbeResult, ProbeTries
 from quorate.report.document import ClockReading, TimelineBar
-from quorate.report.time_format import format_elapsed, format_time_of_day
+from quorate.report.time_format import format_elapsed
 from quorate.report.time_scale import AxisBand, AxisTick, TimeScale
+from quorate.text.times import format_time_of_day
 
 CHART_WIDTH, CHART_LEFT, AXIS_WIDTH, BAR_HEIGHT = 960.0, 326.0, 542.0, 26.0
 LABEL_HEIGHT, LETTER_WIDTH = 14.0, 7.0  # a row of labels above the lanes, and the width of a small letter
@@ -128,7 +129,10 @@ def fit_probe_axis(probe: ProbeResult, watched: ProbeResult | None, periods: Seq
 
 def place_outages(lane: ProbeLane, axis: ElapsedAxis) -> list[tuple[AxisBand, BoxCaption | None]]:
     """Place the gaps of a lane. Only the longest has a caption, because several would cover each other."""
-    spans = [(gap.since, gap.until or lane.probe.ended, " and continuing" * (gap.until is None)) for gap in lane.gaps]
+    spans = [
+        (gap.since, gap.until or lane.probe.ended, " and continuing" if gap.until is None else "")
+        for gap in lane.gaps
+    ]
     longest, outages = max(spans, key=lambda each: each[1] - each[0], default=None), []
     for span in spans:
         since, until, suffix = span

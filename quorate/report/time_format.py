@@ -1,8 +1,7 @@
 """Format times and durations for reports."""
 
-from datetime import UTC, datetime
-
 from quorate.text.quantities import round_outwards
+from quorate.text.times import format_utc_time
 
 
 def format_elapsed(seconds: float | None) -> str:
@@ -42,8 +41,4 @@ def describe_time_shares(people_s: float | None, machine_s: float | None) -> str
 
 
 def format_time(at: float | None) -> str:
-    return "-" if not at else f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S}Z"
-
-
-def format_time_of_day(at: float) -> str:
-    return f"{datetime.fromtimestamp(at, UTC):%H:%M:%S}Z"
+    return format_utc_time(at) if at else "-"

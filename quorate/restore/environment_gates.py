@@ -67,7 +67,7 @@ def find_certificate_problems(
         is_shown = found == seen.certificates[member.name][path][0]  # the others are its chain
         required = list_required_names(member, path, flags) if is_shown else ()
         if bare := sorted(host for host in required if not found.covers(host)):
-            yield f"{path} is not valid for {', '.join(bare)}: its names are {format_certificate_names(found)}"
+            yield f"{path} is not valid for {', '.join(bare)}: its names are {', '.join(found.names) or 'none'}"
 
 
 def list_required_names(member: Member, path: str, flags: Mapping[str, str]) -> set[str]:
@@ -75,10 +75,6 @@ def list_required_names(member: Member, path: str, flags: Mapping[str, str]) -> 
     sides = {CLIENT_SIDE: member.client_urls, PEER_SIDE: member.peer_urls}
     urls = (url for side, each in sides.items() if get_tls_setting(flags, "cert-file", side) == path for url in each)
     return {urlsplit(url).hostname or "" for url in urls if url.startswith("https:")}
-
-
-def format_certificate_names(found: Certificate) -> str:
-    return ", ".join(found.names) or "none"
 
 
 def check_clock_skew(_: Cluster, seen: ClusterState) -> str:

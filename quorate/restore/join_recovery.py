@@ -5,7 +5,6 @@ No plan lists these steps. On the nodes they carry the key of the held step, so 
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 
 from quorate.advice import advise
 from quorate.converge import Receipt
@@ -15,6 +14,7 @@ from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.flags.etcd_servers_flag import API_SERVER_ROLE
+from quorate.text.times import format_time_of_day
 
 Turn = tuple[int, str]  # its number, and the actor
 
@@ -109,7 +109,7 @@ def describe_service(plan: Plan, now: float) -> str:
     order = plan.chosen.first_member
     assert order
     joins = ", and the other members join now" if order.waiting else ""
-    return f"etcd serves again on {order.member} since {datetime.fromtimestamp(now, UTC):%H:%M:%S}Z{joins}"
+    return f"etcd serves again on {order.member} since {format_time_of_day(now)}{joins}"
 
 
 def describe_left_out(plan: Plan, receipts: Mapping[str, Sequence[Receipt]]) -> Iterator[str]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.converge import ActRun, Receipt
+from quorate.converge import Receipt
 from quorate.engine.plan import Plan
 from quorate.engine.step_results import ApiVerification, Delivery, EtcdVerification, KeyListing, Leftover, NodeRelease
 from quorate.etcd.data_loss import LossAccount
@@ -112,13 +112,9 @@ def find_first_stop_time(receipts: Iterable[Receipt], *, program: str = "") -> f
 
     If some commands name `program`, only they count: the static pods of controllers stop before the API server.
     """
-    stops = [ran for receipt in receipts for ran in receipt.ran if is_successful_stop(ran)]
+    stops = [ran for receipt in receipts for ran in receipt.ran if is_stop_command(ran.act) and ran.exit == 0]
     program_stops = [ran for ran in stops if program in ran.act]
     return min((ran.started for ran in program_stops or stops), default=None)
-
-
-def is_successful_stop(ran: ActRun) -> bool:
-    return is_stop_command(ran.act) and ran.exit == 0
 
 
 def compute_outage_s(since: float | None, until: float | None) -> float | None:

@@ -1,7 +1,6 @@
 """Find the virtual address of the API on a node that waits for its join, and say when the API serves again."""
 
 from dataclasses import replace
-from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 from quorate.engine.approved_plan import NodePlan, Step
@@ -10,6 +9,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.inventory.same_cluster import is_loopback
 from quorate.node.facts.processes import KUBELET_KUBECONFIG
 from quorate.remote.command import Command
+from quorate.text.times import format_time_of_day
 
 ADDRESS_STEP = Step("address", "Look for the virtual address", "kubernetes.find_address", "cluster", patience_s=10)
 KUBECONFIGS = ("/etc/kubernetes/admin.conf", KUBELET_KUBECONFIG)
@@ -61,4 +61,4 @@ def describe_virtual_address(address: str, member: str) -> str:
 
 
 def describe_api_service(written_at: float) -> str:
-    return f"the API of Kubernetes takes writes again since {datetime.fromtimestamp(written_at, UTC):%H:%M:%S}Z"
+    return f"the API of Kubernetes takes writes again since {format_time_of_day(written_at)}"

@@ -122,13 +122,12 @@ def judge_load(name: str, times_s: Sequence[float], duration_s: float) -> SpeedF
 
 
 def check_production(plan: PreflightPlan) -> str:
-    return "--load writes to a cluster of `environment: production`" * (
-        plan.load and plan.settings.environment == "production"
-    )
+    is_production = plan.settings.environment == "production"
+    return "--load writes to a cluster of `environment: production`" if plan.load and is_production else ""
 
 
 def check_quorum(plan: PreflightPlan) -> str:
-    return "--load needs a cluster that takes writes" * (plan.load and not plan.seen.has_quorum)
+    return "--load needs a cluster that takes writes" if plan.load and not plan.seen.has_quorum else ""
 
 
 def check_room(plan: PreflightPlan) -> str:

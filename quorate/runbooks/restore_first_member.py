@@ -173,9 +173,11 @@ def list_join_steps(node_plans: list[NodePlan]) -> Iterator[Step]:
     yield from (assign(_REPLACE_STEPS["check"], each, is_beside=each != node_plans[0]) for each in node_plans)
     for each in node_plans:
         yield from (assign(step, each) for step in JOIN_STEPS)
-        yield from (assign(START_MEMBER_API_STEP, each),) * bool(each.control)
+        if each.control:
+            yield assign(START_MEMBER_API_STEP, each)
         yield assign(_REPLACE_STEPS["unbar"], each)
-    yield from (AGREE_STEP,) * bool(node_plans)
+    if node_plans:
+        yield AGREE_STEP
 
 
 def describe_scans_at_start(aim: RestoreContext, order: FirstMember) -> Iterator[str]:

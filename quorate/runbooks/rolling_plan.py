@@ -89,11 +89,11 @@ def build_rolling_plan(
     backs_up, last = all(gate.id != "no-backup" for gate in overridden), StepDetail(after or case.serving)
     framed = (
         CLAIM_STEP,
-        *(replace(BACKUP_STEP, detail=before or StepDetail(case.serving)),) * backs_up,
+        *([replace(BACKUP_STEP, detail=before or StepDetail(case.serving))] if backs_up else []),
         *own,
         replace(COMPARE_STEP, detail=last),
-        *(READY_STEP,) * bool(case.settings.kubernetes),
-        *(replace(LAST_BACKUP_STEP, detail=last),) * backs_up,
+        *([READY_STEP] if case.settings.kubernetes else []),
+        *([replace(LAST_BACKUP_STEP, detail=last)] if backs_up else []),
         replace(RELEASE_STEP, commits=True),
     )
     whole = build_fence_plan(case.request, case.seen, runbook, (), tuple(node_plans), asks_api=True)
