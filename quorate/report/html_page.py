@@ -27,6 +27,7 @@ from quorate.report.time_format import (
     format_offset,
     format_time,
 )
+from quorate.runbook_table import get_abilities
 
 STYLE_HASH = base64.b64encode(hashlib.sha256(PAGE_STYLE.encode()).digest()).decode()
 PAGE_POLICY = f"default-src 'none'; style-src 'sha256-{STYLE_HASH}'; base-uri 'none'; form-action 'none'"
@@ -53,6 +54,7 @@ def render_html_page(report: Report, back_path: str = "") -> str:
     """Render the page, a pure function of its arguments; the seal is inserted later."""
     page = TEMPLATES.get_template("report.html").render(
         report=report,
+        abilities=get_abilities(report.kind),
         own_row=build_own_row(report),
         check_counts=count_checks(report),
         leftovers=[each for each in report.resources if not each.destroyed and not each.kind.startswith("kept")],
@@ -61,7 +63,6 @@ def render_html_page(report: Report, back_path: str = "") -> str:
         policy=PAGE_POLICY,
         style=PAGE_STYLE,
     )
-    page = page.replace("&#39;", "&#x27;").replace("&#34;", "&quot;")  # as released versions write quotes
     return f"<!doctype html>\n{page}\n"
 
 
