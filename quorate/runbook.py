@@ -77,6 +77,11 @@ CLUSTER_SCOPE = "an operation on the cluster itself, not a drill"
 FAILED_ENDING = Ending("failed", 10, Judgement.FAILED, "It failed and has no usable result.")
 
 
+def list_planned_endings(success: str, sentence: str) -> tuple[Ending, ...]:
+    """List the endings of a runbook that changes nodes, and has one way to succeed."""
+    return (Ending(success, 0, Judgement.PASSED, sentence), *PLANNED_ENDINGS)
+
+
 @dataclass(frozen=True, slots=True)
 class Phase:
     """Steps that follow each other and have one aim."""

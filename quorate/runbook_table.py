@@ -25,6 +25,7 @@ from quorate.runbook import (
     Runbook,
     RunbookResult,
     Survey,
+    list_planned_endings,
 )
 from quorate.runbook_phases import (
     CHANGE_MEMBERS,
@@ -70,15 +71,9 @@ RUNBOOKS = (
         noun="a restore",
         scope="a restore of the cluster itself: an incident, or a rehearsal on it",
         phases=declare_restore_phases,
-        endings=(
-            Ending(
-                Outcome.RESTORED,
-                0,
-                Judgement.PASSED,
-                "The cluster is restored. "
-                "Quorate checked the ids and the keys of every member, and wrote through each.",
-            ),
-            *PLANNED_ENDINGS,
+        endings=list_planned_endings(
+            Outcome.RESTORED,
+            "The cluster is restored. Quorate checked the ids and the keys of every member, and wrote through each.",
         ),
         fields=("snapshot", "revision", "served_revision", "outage_s", "api_outage_s", "duration_s", "steps"),
         console_flags=(*SOURCE_FLAGS, "--store", "--without", "--powered-off"),
@@ -171,14 +166,9 @@ RUNBOOKS = (
             Phase("Rejoin", "Remove the member, and let it join without its data.", "remove add join swap"),
             Phase("Verify", "Compare the members, and release the nodes.", "verify"),
         ),
-        endings=(
-            Ending(
-                "replaced",
-                0,
-                Judgement.PASSED,
-                "The member votes again and has the same data as the others. Any previous data is kept beside it.",
-            ),
-            *PLANNED_ENDINGS,
+        endings=list_planned_endings(
+            "replaced",
+            "The member votes again and has the same data as the others. Any previous data is kept beside it.",
         ),
         fields=("member", "duration_s", "steps"),
         console_flags=(NAME_ARGUMENT,),
@@ -195,10 +185,7 @@ RUNBOOKS = (
         headline="Start {stepped} of {cluster}",
         question="Start a member of",
         phases=(PREPARE, Phase("Start", "Start etcd, and wait until the member votes.", "start start:*")),
-        endings=(
-            Ending("started", 0, Judgement.PASSED, "The member votes and serves reads again."),
-            *PLANNED_ENDINGS,
-        ),
+        endings=list_planned_endings("started", "The member votes and serves reads again."),
         fields=("member", "duration_s", "steps"),
         console_flags=(NAME_ARGUMENT,),
         serves=True,
@@ -217,14 +204,8 @@ RUNBOOKS = (
             Phase("Restore", "Restore the missing files."),
             Phase("Finish", "Start what needs them, and release the node.", "start start-api ready settle"),
         ),
-        endings=(
-            Ending(
-                "laid",
-                0,
-                Judgement.PASSED,
-                "The missing files of the node were restored from the bundle. Existing files were not changed.",
-            ),
-            *PLANNED_ENDINGS,
+        endings=list_planned_endings(
+            "laid", "The missing files of the node were restored from the bundle. Existing files were not changed."
         ),
         fields=("snapshot", "member", "duration_s", "steps"),
         console_flags=("--node",),
@@ -240,10 +221,7 @@ RUNBOOKS = (
         title="Scaling",
         headline="Scale {cluster}",
         phases=CHANGE_MEMBERS,
-        endings=(
-            Ending("scaled", 0, Judgement.PASSED, "The cluster has the planned members."),
-            *PLANNED_ENDINGS,
-        ),
+        endings=list_planned_endings("scaled", "The cluster has the planned members."),
         fields=("duration_s", "findings", "steps"),
         console_flags=("--remove",),
         serves=True,
@@ -262,12 +240,7 @@ RUNBOOKS = (
         title="Migration",
         headline="Migrate {cluster}",
         phases=CHANGE_MEMBERS,
-        endings=(
-            Ending(
-                "migrated", 0, Judgement.PASSED, "The cluster runs on the new nodes. The old ones keep their data."
-            ),
-            *PLANNED_ENDINGS,
-        ),
+        endings=list_planned_endings("migrated", "The cluster runs on the new nodes. The old ones keep their data."),
         fields=("duration_s", "findings", "steps"),
         serves=True,
         changes_members=True,
@@ -290,10 +263,7 @@ RUNBOOKS = (
             Phase("Move", "Restart the member with both addresses, then with the new.", "lay:* listen:* update:*"),
             VERIFY_ROLLING,
         ),
-        endings=(
-            Ending("updated", 0, Judgement.PASSED, "The member serves at its new address, with its id and its data."),
-            *PLANNED_ENDINGS,
-        ),
+        endings=list_planned_endings("updated", "The member serves at its new address, with its id and its data."),
         fields=("member", "duration_s", "findings", "steps"),
         serves=True,
         changes_members=True,
@@ -309,15 +279,9 @@ RUNBOOKS = (
         title="Freeze",
         headline="Freeze {cluster} on {members}",
         phases=(PREPARE, Phase("Stop", "Stop etcd and the control plane until `quorate thaw`.", "bar")),
-        endings=(
-            Ending(
-                "frozen",
-                0,
-                Judgement.PASSED,
-                "etcd and the control plane are stopped, "
-                "and stay so after a reboot until `quorate thaw` starts them.",
-            ),
-            *PLANNED_ENDINGS,
+        endings=list_planned_endings(
+            "frozen",
+            "etcd and the control plane are stopped, and stay so after a reboot until `quorate thaw` starts them.",
         ),
         fields=("duration_s", "steps"),
         console_flags=(),
@@ -332,10 +296,7 @@ RUNBOOKS = (
         title="Thaw",
         headline="Thaw {cluster} on {members}",
         phases=(PREPARE, Phase("Start", "Start what was kept stopped.", "start start-api controllers-*")),
-        endings=(
-            Ending("thawed", 0, Judgement.PASSED, "The processes that ran before the freeze run again."),
-            *PLANNED_ENDINGS,
-        ),
+        endings=list_planned_endings("thawed", "The processes that ran before the freeze run again."),
         fields=("duration_s", "steps"),
         console_flags=(),
         distributions=SERVER_DISTRIBUTIONS,
@@ -350,7 +311,7 @@ RUNBOOKS = (
         title="Removal of kept data",
         headline="Remove kept data of {cluster}",
         phases=(PREPARE, Phase("Remove", "Remove the old data directories.", "tidy")),
-        endings=(Ending("tidied", 0, Judgement.PASSED, "The data named in the plan was removed."), *PLANNED_ENDINGS),
+        endings=list_planned_endings("tidied", "The data named in the plan was removed."),
         fields=("duration_s", "steps"),
         distributions=SERVER_DISTRIBUTIONS,
         lets_schedules_run=True,
@@ -396,14 +357,8 @@ RUNBOOKS = (
             Phase("Switch", "Change the flags, on one member after another.", "restart:* disarm record"),
             VERIFY_ROLLING,
         ),
-        endings=(
-            Ending(
-                "configured",
-                0,
-                Judgement.PASSED,
-                "Every member runs with the new values, and all hold the same data.",
-            ),
-            *PLANNED_ENDINGS,
+        endings=list_planned_endings(
+            "configured", "Every member runs with the new values, and all hold the same data."
         ),
         fields=("duration_s", "findings", "steps"),
         distributions=("k3s",),
@@ -425,14 +380,8 @@ RUNBOOKS = (
             Phase("Switch", "Change the version, on one member after another.", "downgrade cancel restart:*"),
             replace(VERIFY_ROLLING, openers="version verify"),
         ),
-        endings=(
-            Ending(
-                "upgraded",
-                0,
-                Judgement.PASSED,
-                "Every member runs the requested version, and all hold the same data.",
-            ),
-            *PLANNED_ENDINGS,
+        endings=list_planned_endings(
+            "upgraded", "Every member runs the requested version, and all hold the same data."
         ),
         fields=("duration_s", "findings", "steps"),
         serves=True,
@@ -454,10 +403,7 @@ RUNBOOKS = (
             Phase("Install", "Install and check them, on one member after another.", "own lay lay:*"),
             Phase("Finish", "Check the cluster, and release the nodes.", "ready release"),
         ),
-        endings=(
-            Ending("rotated", 0, Judgement.PASSED, "The members have new certificates and keys."),
-            *PLANNED_ENDINGS,
-        ),
+        endings=list_planned_endings("rotated", "The members have new certificates and keys."),
         fields=("duration_s", "findings", "steps"),
         console_flags=(),
         takes_backup=True,
@@ -479,14 +425,8 @@ RUNBOOKS = (
             Phase("Distrust", "Restart each member, so that it trusts only the new one.", "distrust:*"),
             Phase("Verify", "Install the authority's key, and compare the members.", "keys verify"),
         ),
-        endings=(
-            Ending(
-                "rotated",
-                0,
-                Judgement.PASSED,
-                "etcd trusts a new authority, and refuses certificates of the old one.",
-            ),
-            *PLANNED_ENDINGS,
+        endings=list_planned_endings(
+            "rotated", "etcd trusts a new authority, and refuses certificates of the old one."
         ),
         fields=("duration_s", "findings", "steps"),
         serves=True,
