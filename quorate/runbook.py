@@ -136,7 +136,8 @@ class Survey(Enum):
     DELETED_DATA = auto()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+# Every command builds this class and the next, also `--help`. Each generated method of so many fields delays it.
+@dataclass(frozen=True, kw_only=True, eq=False, repr=False)
 class Abilities:
     """What a runbook does. Conditions ask these fields, and never test its name."""
 
@@ -205,7 +206,7 @@ class Abilities:
         return self.recovers_cluster or self.proves_backup
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, eq=False, repr=False)
 class Runbook(Abilities):
     """One row of `quorate/runbook_table.py`: everything that is said about a runbook outside its own steps.
 
