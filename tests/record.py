@@ -44,7 +44,7 @@ from workflows.backup import Backup
 from workflows.drill import Drill
 from workflows.prove import Prove
 from workflows.restore import Restore
-from workflows.scheduled_backup import ScheduledBackup
+from workflows.scheduled_runs import ScheduledBackup
 
 Handle = WorkflowHandle[Restore, OperationResult]
 

@@ -28,7 +28,7 @@ from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, QuorateError
 from quorate.ports import ObjectStore
 from quorate.remote.command import Ticket
-from quorate.runbooks.prove import PROVE_WORKFLOW
+from quorate.runbook_table import get_operation_abilities
 from quorate.runbooks.verify import (
     Damage,
     DueVerifications,
@@ -171,7 +171,7 @@ def find_failed_proof(store: ObjectStore, manifest: Manifest, at: datetime) -> s
     try:
         text = read_small_object(store, MarkName(manifest.directory, MarkKind.QUARANTINED, at).key)
         content = json.loads(text.partition(b"\n")[0])
-        is_of_proof = content["operation"].rpartition("-")[0] == PROVE_WORKFLOW
+        is_of_proof = get_operation_abilities(content["operation"]).proves_backup
         return show_on_one_line(content["reason"]) if is_of_proof else ""
     except Corrupt, ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return ""  # Quorate has not written this mark

@@ -13,11 +13,10 @@ from temporalio.client import Client, WorkflowExecutionStatus
 from temporalio.service import RPCError, RPCStatusCode
 
 from quorate.errors import Unreachable
-from quorate.runbooks import find_runbook
+from quorate.runbook_table import get_operation_abilities
 from quorate.schedule.due_runs import BEGIN_SIGNAL, PLACE_ACTIVITY, SERVING_MEMO, ScheduleSituation
 from quorate.schedule.temporal_names import ServerNames
 
-HARMLESS_KINDS = {"tidy"}  # it claims the nodes but changes nothing that a backup reads
 ANSWER_TIMEOUT = timedelta(seconds=4)
 PUT_OFF_S = 60.0  # the longest delay for steps on nodes, because those of a drill may take hours
 BEAT_S = 1.0  # how soon a place is free after its backup has ended
@@ -104,9 +103,10 @@ def find_start_refusal(holder: RunningOperation | None, backup: RunningOperation
     With `beside_held` it may begin beside a held operation, if the cluster serves meanwhile: such a hold can last
     for days.
     """
-    if holder and holder.name.partition("-")[0] not in HARMLESS_KINDS:
-        runbook = find_runbook(holder.name.rpartition("-")[0])
-        if not (beside_held and (holder.serves or (holder.held and runbook and runbook.serves))):
+    if holder:
+        abilities = get_operation_abilities(holder.name)
+        serves = holder.serves or (holder.held and abilities.serves)
+        if not (abilities.lets_schedules_run or (beside_held and serves)):
             return f"{holder.name} has claimed the cluster"
     return f"{backup.name} is already running" if backup else ""
 

@@ -181,8 +181,11 @@ class DrillActivities:
         seen = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], look))
         there = {name: each for name, each in seen.items() if isinstance(each, NodeState)}
         logging_names = ", ".join(name for name, each in there.items() if each.is_sudo_logged)
-        secret_runbooks = {"restore", "lay", *(("replace-member",) if settings.has_server_token else ())}
-        if logging_names and any(stage.run in secret_runbooks for stage in request.scenario.stages):
+        sends_secrets = any(
+            each.restores_cluster or each.restores_files or (each.replaces_member and settings.has_server_token)
+            for each in (stage.abilities for stage in request.scenario.stages)
+        )
+        if logging_names and sends_secrets:
             raise build_sudo_log_refusal(logging_names)  # nobody reads the plans of a drill
         heard = self._members(request)
         listens = {each.name: list_url_ports(each.client_urls + each.peer_urls) for each in settings.members}

@@ -8,7 +8,7 @@ from typing import Any
 from temporalio import activity
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
-from quorate.runbooks import find_runbook
+from quorate.runbook_table import find_runbook
 
 PAUSE_S = 0.3  # a shorter time between two activities is no pause
 KEPT_S = 60.0  # after its last activity, a run is forgotten

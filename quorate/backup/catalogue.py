@@ -16,6 +16,7 @@ from quorate.errors import Archived, BadInput, Corrupt, Unreachable
 from quorate.etcd.hash_comparison import list_outvoting_differences
 from quorate.etcd.heartbeats import count_heartbeats
 from quorate.ports import ObjectStore, StoredObject
+from quorate.runbook_table import get_operation_abilities
 from quorate.text.released_strings import has_acceptance
 
 SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE, MANIFEST_FILE = "snapshot.db.zst", "snapshot.db.zst.age", "manifest.json"
@@ -277,7 +278,9 @@ class Manifest(StoredModel):
     @property
     def is_taken_alone(self) -> bool:
         """Whether one member has sent it without a quorum, as in a restore. Its data may then be of any age."""
-        return self.operation.startswith("restore-") or NO_QUORUM_CHECK in self.verification.unchecked
+        return (
+            get_operation_abilities(self.operation).restores_cluster or NO_QUORUM_CHECK in self.verification.unchecked
+        )
 
     @property
     def directory(self) -> str:

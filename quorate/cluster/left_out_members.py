@@ -7,8 +7,9 @@ from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.membership import find_member_row
 from quorate.inventory.models import Cluster
+from quorate.runbook_table import RUNBOOKS
 
-MEMBERSHIP_OPERATIONS = ("restore-", "replace-member-")  # the operations that change the membership
+MEMBERSHIP_OPERATIONS = tuple(f"{each.name}-" for each in RUNBOOKS if each.rebuilds_members)  # prefixes of ids
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,19 +6,13 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.runbook_table import NODE_COMMANDS, get_abilities
 
 if TYPE_CHECKING:  # `--help` loads this module, and a finding needs pydantic
     from quorate.diagnosis.finding import Finding
 
 START_DAEMON = advise("up", "--detach")
 ROOT_OPTIONS = ("--config", "--timeout")  # each has a value, and stands before the command
-NODE_COMMANDS = frozenset(
-    {
-        *("restore", "freeze", "thaw", "tidy", "lay", "replace-member", "start-member", "update-member", "maintain"),
-        *("scale", "migrate", "upgrade", "rotate-certificates", "rotate-authority", "undelete", "revert"),
-        "set-flags",
-    }
-)
 DAEMON_COMMANDS = NODE_COMMANDS | {"adopt", "watch", "backup", "drill", "schedule"}
 
 WITHOUT_WRITES = ("backup-late", "schedule-run", "log-stuck", "log-behind", "restore-unproved", "drill-due")
@@ -91,7 +85,7 @@ def get_command_name(advice: Advice) -> str:
 
 
 def is_restore_advised(advice: Advice) -> bool:
-    return get_command_name(advice) == "restore"
+    return get_abilities(get_command_name(advice)).restores_cluster
 
 
 def find_restored_cluster(advice: Advice) -> str:

@@ -43,7 +43,7 @@ def summarize_losses(plan: Plan) -> str:
 
 def judge_other_ways(plan: Plan) -> OtherWayVerdict | None:
     """Say in short whether another way loses less; None unless the plan is a restore."""
-    if plan.chosen.runbook != "restore":
+    if not plan.chosen.abilities.restores_cluster:
         return None
     comparison = compare_recovery_options(plan)
     if way := next(iter(comparison.better), None):

@@ -5,7 +5,7 @@ from dataclasses import replace
 from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
-from quorate.runbooks import find_runbook
+from quorate.runbook_table import find_runbook
 
 
 def find_refused_runbook(settings: Cluster, advice: Advice) -> str:

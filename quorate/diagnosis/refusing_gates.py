@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
+from pkgutil import resolve_name
 from typing import Any
 
 from quorate.advice import Advice
@@ -27,6 +28,7 @@ from quorate.rolling.maintain_gates import list_maintain_gates
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
 from quorate.rolling.membership_gates import get_membership_gates
 from quorate.rolling.rolling_gates import CHANGE_GATES, RESTART_GATES, RollingContext
+from quorate.runbook_table import find_runbook
 from quorate.runbooks.freeze import FREEZE_GATES
 
 # The gates of a restore that refuse every source, and those that need to know the data.
@@ -42,6 +44,7 @@ MEMBERSHIP_GATE_IDS = frozenset({*list_gate_ids(CHANGE_GATES), "inventory-differ
 REPLACE_PLAN_GATE_IDS = ("member-healthy", "no-program", "cannot-join", "keys-differ", "rancher-agent")
 
 type Words = tuple[str, ...]
+type GateList = Callable[[DiagnosisContext, Words, RecoveryOption | None], Iterator[Gate]]  # a row's `early_gates`
 
 
 def list_refusing_gates(
@@ -52,13 +55,15 @@ def list_refusing_gates(
     A node that may only be slow refuses nothing yet, because an operation waits longer for it.
     """
     command, _, *options = (*list_command_words(advice), "", "")
-    if not case.settings.is_managed(command):
+    runbook = find_runbook(command)
+    if runbook is None or not case.settings.is_managed(command):
         return ()
     gates: Iterable[Gate] = ()
-    if command == "restore":
+    if runbook.restores_cluster:
         gates = list_restore_gates(assume_nodes_off(members), tuple(options), way)
-    elif command in GATE_LISTS and case.store and not list_undecided(case.settings, case.seen):
-        gates = GATE_LISTS[command](case if command in {"scale", "migrate"} else members, tuple(options), way)
+    elif runbook.early_gates and case.store and not list_undecided(case.settings, case.seen):
+        list_early_gates: GateList = resolve_name(runbook.early_gates)
+        gates = list_early_gates(case if runbook.resizes_cluster else members, tuple(options), way)
     return tuple(gate for gate in gates if gate.id not in list_values(tuple(options), "--override-gate"))
 
 
@@ -141,12 +146,9 @@ def list_rotation_gates(case: DiagnosisContext, _words: Words, _way: RecoveryOpt
     return list_gates(select_gates(ROTATION_GATES, gate_ids), RotationContext(build_request(case), case.seen, {}))
 
 
-GATE_LISTS: dict[str, Callable[[DiagnosisContext, Words, RecoveryOption | None], Iterator[Gate]]] = {
-    "replace-member": list_replacement_gates,
-    "scale": list_membership_gates,
-    "migrate": list_migration_gates,
-    "maintain": lambda case, _words, _way: list_maintain_gates(build_rolling_context(case)),
-    "set-flags": list_flag_gates,
-    "rotate-certificates": list_rotation_gates,
-    "freeze": lambda case, _words, _way: list_gates(FREEZE_GATES, case.seen),
-}
+def list_space_gates(case: DiagnosisContext, _words: Words, _way: RecoveryOption | None) -> Iterator[Gate]:
+    return list_maintain_gates(build_rolling_context(case))
+
+
+def list_freeze_gates(case: DiagnosisContext, _words: Words, _way: RecoveryOption | None) -> Iterator[Gate]:
+    return list_gates(FREEZE_GATES, case.seen)

@@ -11,11 +11,12 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, Remedy
 from quorate.diagnosis.membership import list_learners
 from quorate.diagnosis.recovery_options import find_recovery_options
+from quorate.engine.procedure import load_procedure
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.remedy_policy import FaultKind
 from quorate.node.facts.certificates import EXPIRY_NOTICE_DAYS
 from quorate.node.supervision.supervised_processes import get_etcd_process
-from quorate.runbooks import get_runbook
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.start_member import explain_not_failed
 
 JOINING_STEPS = ("check", "disk", "add", "join", "promote", "prove", "api")  # of `scale`
@@ -70,7 +71,7 @@ def classify_lost_member(case: DiagnosisContext, way: str, name: str) -> FaultKi
 
 def build_remedy(case: DiagnosisContext, fault: FaultKind, member: str) -> Remedy:
     runbook = get_runbook(REMEDIES[fault][0])
-    advice, steps = advise(runbook.name, case.name, *filter(None, (member,))), runbook.steps
+    advice, steps = advise(runbook.name, case.name, *filter(None, (member,))), load_procedure(runbook).steps
     if fault is FaultKind.LEARNER:
         advice = advise("scale", case.name, "--remove", member)
         steps = tuple(step for step in steps if step.key not in JOINING_STEPS)

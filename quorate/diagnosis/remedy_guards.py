@@ -12,6 +12,7 @@ from quorate.etcd.membership import count_votes, find_member_row, get_member_lis
 from quorate.inventory.remedy_policy import FaultKind
 from quorate.node.facts.probe import NodeState
 from quorate.restore.environment_gates import get_quota_bytes
+from quorate.runbook_table import get_abilities
 
 HOUR_S, DAY_S = 3600.0, 86400.0
 SIGHTINGS_MIN, SEEN_MIN_S = 3, 120.0
@@ -119,7 +120,11 @@ def check_budget(at: RemedyContext) -> str:
 
 def check_backup(at: RemedyContext) -> str:
     """Require a backup that is not late. A maintenance takes one itself."""
-    return "" if at.remedy.runbook == "maintain" else "; ".join(each.message for each in diagnose_backups(at.case))
+    return (
+        ""
+        if get_abilities(at.remedy.runbook).frees_space
+        else "; ".join(each.message for each in diagnose_backups(at.case))
+    )
 
 
 def check_owner(at: RemedyContext) -> str:

@@ -19,6 +19,7 @@ from quorate.diagnosis.startup import advise_waiting, list_starting_members
 from quorate.engine.plan import Gate
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.node.programs.restore_tool import advise_fetch, lacks_restore_tool
+from quorate.runbook_table import RUNBOOKS
 
 SILENT_MEMBERS = ("member-lost", "voter-unknown")
 # The findings whose remedies open each gate.
@@ -54,7 +55,7 @@ GATE_CONDITIONS = {
     "wal-not-replayed": "you accept the loss of the writes in its damaged log",
 }
 LOOKING_COMMANDS = frozenset({"page", "doctor", "inspect", "hosts", "snapshots", "status"})
-RUNBOOK_NOUNS = {"restore": "a restore", "replace-member": "the replacement"}
+RUNBOOK_NOUNS = {each.name: each.noun for each in RUNBOOKS if each.changes_nodes and each.noun}
 
 
 class Standing(IntEnum):

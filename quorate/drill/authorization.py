@@ -18,8 +18,6 @@ from quorate.runbooks.drill import DrillRequest
 from quorate.runbooks.prove import ProveRequest, advise_sandbox, build_prove_request
 from quorate.scenario.fields import Scenario
 
-CHANGING_RUNBOOKS = ("restore", "replace-member", "lay")  # they are planned and approved as usual
-
 
 def build_drill_request(
     inventory: Inventory,
@@ -60,7 +58,7 @@ def build_drill_request(
 def build_drill_backup_request(
     inventory: Inventory, cluster: str, scenario: Scenario, actor: str
 ) -> BackupRequest | None:
-    if not any(stage.run == "backup" or stage.mistake for stage in scenario.stages):
+    if not any(stage.abilities.stores_backup or stage.mistake for stage in scenario.stages):
         return None
     return build_backup_request(inventory, cluster, "", actor)
 
@@ -69,11 +67,11 @@ def build_drill_restore_request(
     inventory: Inventory, cluster: str, scenario: Scenario, operation: str, actor: str
 ) -> OperationRequest | None:
     """Request the newest backup, as in an incident. The inventory's approvers apply, except for the absent one."""
-    if not any(stage.run in CHANGING_RUNBOOKS for stage in scenario.stages):
+    if not any(stage.runs_plan for stage in scenario.stages):
         return None
     settings = inventory.cluster(cluster)
     for stage in scenario.stages:
-        if stage.run in CHANGING_RUNBOOKS:
+        if stage.run and stage.runs_plan:
             settings.check_managed(cluster, stage.run)
     if scenario.absent:
         others = tuple(each for each in settings.approval.approvers if each.name != actor)
@@ -94,7 +92,7 @@ def build_drill_restore_request(
 def build_drill_prove_request(
     inventory: Inventory, cluster: str, scenario: Scenario, actor: str, *, on_member: bool
 ) -> ProveRequest | None:
-    if not any(stage.run == "prove" for stage in scenario.stages):
+    if not any(stage.abilities.proves_backup for stage in scenario.stages):
         return None
     return build_prove_request(inventory, cluster, "", actor, on_member=on_member)
 

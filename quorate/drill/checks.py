@@ -8,7 +8,7 @@ from quorate.drill.targets import UNREACHABLE_ENDPOINT
 from quorate.engine.operation import OperationResult
 from quorate.engine.recovery_times import Check
 from quorate.monitoring.notifications import SEVERITY_BY_OUTCOME
-from quorate.runbooks import get_runbook
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.backup import BackupResult
 from quorate.runbooks.drill import DamagedBackup, DrillRequest, KeyFingerprint
 from quorate.runbooks.prove import ProveResult

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from quorate.engine.recovery_times import DrillVerdict
+from quorate.runbook import DrillVerdict
 from quorate.text.age import format_age
 
 if TYPE_CHECKING:  # it would delay the overview of a large fleet

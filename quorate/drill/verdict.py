@@ -8,7 +8,6 @@ from quorate.drill.outage import build_fault_clock, measure_drill_outage, select
 from quorate.drill.own_checks import OwnChecks, judge_watched_checks, list_unreached_checks
 from quorate.engine.recovery_times import (
     Check,
-    DrillVerdict,
     ProbeResult,
     ProbeSurface,
     ProbeVerb,
@@ -16,7 +15,8 @@ from quorate.engine.recovery_times import (
     select_failed_checks,
 )
 from quorate.inventory.drill_policy import BUILT_IN_CHECKS
-from quorate.runbooks import get_runbook
+from quorate.runbook import DrillVerdict
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.drill import DrillObservations, DrillRequest, DrillResult
 from quorate.runbooks.prove import ProveResult, describe_unserved
 from quorate.scenario.fields import Proven

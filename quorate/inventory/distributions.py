@@ -5,14 +5,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
+from quorate.runbook_table import get_abilities, list_runbook_names
+
 DistributionId = Literal["rke2", "k3s", "k0s", "openshift"]
 RANCHER_DIRECTORY = "/var/lib/rancher"
 OPENSHIFT_DIRECTORY = "/etc/kubernetes/static-pod-resources/etcd-certs"
 API_PORT = 6443
-JOINING_RUNBOOKS = ("scale", "migrate", "replace-member", "update-member")  # by hand, each lets a server join
+# By hand, each of these lets a server join.
+JOINING_RUNBOOKS = list_runbook_names(lambda each: each.changes_members or each.replaces_member)
 
-# The runbooks that Quorate runs on K3s, RKE2 and k0s, of those that change nodes. All others are refused.
-SERVER_RUNBOOKS = frozenset({"freeze", "maintain", "replace-member", "restore", "revert", "thaw", "tidy", "undelete"})
 # The installer of K3s writes the unit anew, without the options of its earlier run.
 UPGRADE_COMMANDS = {
     "k3s": "install NEW_PROGRAM /usr/local/bin/k3s",
@@ -36,11 +37,15 @@ class Distribution:
     has_token: bool = False  # a server joins with a token, which also encrypts its keys in etcd
     api_ports: tuple[int, ...] = (API_PORT,)  # on which a server answers clients, agents and other servers
     metrics_url: str = ""  # of its etcd, unless the configuration has another
-    runbooks: frozenset[str] = frozenset()
     needs_root: bool = False  # it is stopped through files in its `data-dir`, which etcd's directory has to show
     runs_as_root: bool = True  # its API server and its controllers do
     has_site_restore: bool = False  # Quorate restores its backups onto new machines
     own_commands: Mapping[str, str] = field(default_factory=dict, hash=False)  # by runbook, other than `restore`
+
+    @property
+    def runbooks(self) -> tuple[str, ...]:
+        """The runbooks that Quorate runs there, of those that change nodes. All others are refused."""
+        return list_runbook_names(lambda each: self.id in each.distributions)
 
     @property
     def member_dir(self) -> str:
@@ -58,7 +63,7 @@ class Distribution:
 
     def get_own_command(self, runbook: str) -> str:
         """Return the distribution's command for the work of a runbook; "" if it has none."""
-        return self.restore if runbook == "restore" else self.own_commands.get(runbook, "")
+        return self.restore if get_abilities(runbook).restores_cluster else self.own_commands.get(runbook, "")
 
 
 def build_rancher_distribution(
@@ -84,7 +89,6 @@ def build_rancher_distribution(
         has_token=True,
         api_ports=api_ports,
         metrics_url="http://127.0.0.1:2381",
-        runbooks=SERVER_RUNBOOKS | ({"set-flags"} if name == "k3s" else set()),
         needs_root=name == "rke2",
         has_site_restore=name == "k3s",
         own_commands={
@@ -121,7 +125,6 @@ DISTRIBUTIONS = (
         runs_as_root=False,
         agent_unit="k0sworker.service",
         api_ports=(API_PORT, 6444, 9443),  # k0s redirects its virtual IP to 6444
-        runbooks=SERVER_RUNBOOKS,
         own_commands={
             "freeze": "k0s stop",
             "thaw": "k0s start",
@@ -152,7 +155,7 @@ def find_unit_distribution(unit: str) -> Distribution | None:
 def describe_distribution_support(distribution: Distribution, runbook: str = "restore") -> str:
     """Say what Quorate can do on such a cluster, and which command does the work of a runbook that it refuses."""
     working = "".join(f", `{each}`" for each in sorted(distribution.runbooks))
-    work = "a restore" if runbook == "restore" else f"`{runbook}`"
+    work = "a restore" if get_abilities(runbook).restores_cluster else f"`{runbook}`"
     if runbook in distribution.runbooks:
         rest = "upgrades and certificates stay its own work"
     elif command := distribution.get_own_command(runbook):

@@ -57,11 +57,12 @@ from quorate.inventory.maintenance_policy import Maintenance
 from quorate.inventory.people import Approval, Assigned, Objectives
 from quorate.inventory.remedy_policy import Remedies, RemedyMode, expand_mode
 from quorate.inventory.stores import Store
+from quorate.runbook import Access
+from quorate.runbook_table import get_abilities
 from quorate.ssh_signatures import parse_public_key
 
 FAULT_TOLERANT_MEMBERS_MIN = 3  # a smaller cluster has no quorum without one of its members
 WITHOUT_SSH_PAGE = advise("page", "without-ssh")
-KEY_RUNBOOKS = frozenset({"undelete", "revert"})  # for plain keys, they use only the API of etcd
 
 
 @lru_cache(maxsize=64)  # most clusters trust the same keys
@@ -205,7 +206,8 @@ class Cluster(StrictModel):
     def is_managed(self, runbook: str) -> bool:
         """Tell whether Quorate runs a runbook that changes nodes on this cluster."""
         if not self.has_nodes:
-            return runbook in KEY_RUNBOOKS or (runbook == "maintain" and not self.has_shared_address)
+            access = get_abilities(runbook).access
+            return access is Access.ANY_MEMBER or (access is Access.EACH_MEMBER and not self.has_shared_address)
         distribution = self.own_distribution
         if distribution is None:
             return find_unit_distribution(self.etcd.process) is None
@@ -229,9 +231,10 @@ class Cluster(StrictModel):
 
     def check_managed(self, cluster: str, runbook: str) -> None:
         """Raise Refusal if the runbook needs a missing `ssh`, or if a distribution would undo its changes."""
-        if runbook == "maintain":
+        access = get_abilities(runbook).access
+        if access is Access.EACH_MEMBER:
             self.require_own_addresses(cluster, runbook)
-        elif runbook not in KEY_RUNBOOKS:
+        elif access is Access.SSH:
             self.require_nodes(cluster, runbook)
         distribution = self.own_distribution
         if distribution is None and (unit_owner := find_unit_distribution(self.etcd.process)):

@@ -18,6 +18,8 @@ from quorate.inventory.drill_policy import (
 )
 from quorate.inventory.fields import RESOURCE_NAME, Duration, MemberName, ResourceName, StrictModel, is_unset
 from quorate.inventory.mistakes import list_field_mistakes, raise_mistakes, read_mapping
+from quorate.runbook import Abilities
+from quorate.runbook_table import NODE_COMMANDS, get_abilities
 
 FaultKind = Literal["stop", "kill", "cut", "wipe", "lose-api", "reboot"]
 StageRunbook = Literal["prove", "prove-site", "backup", "restore", "replace-member", "lay"]
@@ -100,6 +102,16 @@ class Stage(StrictModel):
     """These checks apply during the stage; a name alone is enough. The built-in ones are `another-leader`,
     `majority-serves` and `minority-refuses`, and need a fault without `run`. With `run: prove` or `prove-site`, a
     check of the inventory reads the data in the sandbox."""
+
+    @property
+    def abilities(self) -> Abilities:
+        """What the operation in `run` does."""
+        return get_abilities(self.run or "")
+
+    @property
+    def runs_plan(self) -> bool:
+        """Whether it runs an operation that changes nodes, which is planned and approved as usual."""
+        return self.run in NODE_COMMANDS
 
     @property
     def has_fault(self) -> bool:
@@ -263,7 +275,7 @@ class Scenario(ScenarioFile):
     @property
     def changes_cluster(self) -> bool:
         """Whether the scenario causes a fault, or runs an operation that changes nodes."""
-        return self.faults or any(stage.run not in {*SANDBOX_RUNBOOKS, "backup"} for stage in self.stages)
+        return self.faults or any(stage.run is None or stage.runs_plan for stage in self.stages)
 
     @property
     def uses_kit(self) -> bool:

@@ -169,6 +169,11 @@ def format_utc_time(seconds: float) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S}Z"
 
 
+def format_time_of_day(seconds: float) -> str:
+    """Format a time as `13:03:11Z`."""
+    return f"{datetime.fromtimestamp(seconds, UTC):%H:%M:%S}Z"
+
+
 def format_zoned_time(seconds: float, zone: tzinfo | None = None) -> str:
     """Format a time in a zone and in UTC: `2026-03-01 14:03:11 CET (2026-03-01 13:03:11 UTC)`."""
     utc = datetime.fromtimestamp(seconds, UTC)

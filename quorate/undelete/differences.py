@@ -15,6 +15,7 @@ from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_fore
 from quorate.kubernetes.scaled_fields import get_field
 from quorate.kubernetes.skipped_objects import HISTORY_KINDS
 from quorate.kubernetes.stored_objects import UNNAMED
+from quorate.runbook_table import get_abilities
 from quorate.undelete.comparison import LiveState, index_objects, is_superseded, name_object, name_volume
 from quorate.undelete.job_clocks import OVERDUE_REASON, find_expired, is_overdue
 from quorate.undelete.pod_versions import REVISION_LABEL, get_pod_version
@@ -163,7 +164,8 @@ class StateComparison:
     def _advise(self, command: str, name: ObjectName, revision: int) -> Advice:
         namespace = name.name if name.kind == "Namespace" else name.namespace
         scope = ("--namespace", namespace) if namespace else ("--cluster-scoped",)
-        way = ("--exact" if self.undeletion.is_exact else "--through-api",) * (command == "undelete")
+        method = "--exact" if self.undeletion.is_exact else "--through-api"
+        way = (method,) if get_abilities(command).restores_deleted else ()
         return advise(
             command, self.cluster, *way, "--revision", str(revision or self.backup_revision), *scope, str(name)
         )

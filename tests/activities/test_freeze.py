@@ -12,14 +12,15 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.gates import list_gate_ids
 from quorate.engine.plan import HoldChoice
-from quorate.engine.runbook import Outcome
 from quorate.errors import Busy, NoAnswer, Refusal
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.freeze_note import FreezeNote, format_freeze_note, parse_freeze_note
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.systemd import SystemdUnit
-from quorate.runbooks import freeze, get_exit_code, thaw
+from quorate.runbook import Outcome
+from quorate.runbook_table import get_exit_code, get_runbook
+from quorate.runbooks import freeze, thaw
 from quorate.runbooks.adopt import find_adoption_point
 from tests.fakes.machine import FakeHosts
 from tests.support.demo_cluster import etcd_status
@@ -102,9 +103,9 @@ class TestFrozenNodes:
 
 class TestFreezePlans:
     def test_freeze_of_healthy_cluster_needs_override(self, offline: OperationsOnFakes) -> None:
-        refused = offline.planning.freeze(offline.request("freeze", overrides=()))
+        refused = offline.planning.plan(get_runbook("freeze"), offline.request("freeze", overrides=()))
         assert [(gate.id, gate.overridable) for gate in refused.refusals] == [("quorum-healthy", True)]
-        allowed = offline.planning.freeze(offline.request("freeze"))
+        allowed = offline.planning.plan(get_runbook("freeze"), offline.request("freeze"))
         assert (allowed.refusals, [gate.id for gate in allowed.overridden]) == ((), ["quorum-healthy"])
 
     @pytest.mark.parametrize(
@@ -123,10 +124,12 @@ class TestFreezePlans:
 
     def test_freeze_leaves_out_silent_node_with_override(self, offline: OperationsOnFakes) -> None:
         offline.machines["c"].away = True
-        assert [gate.id for gate in offline.planning.freeze(offline.request("freeze")).refusals] == [
-            "node-unreachable"
-        ]
-        plan = offline.planning.freeze(offline.request("freeze", overrides=list_gate_ids(freeze.FREEZE_GATES)))
+        assert [
+            gate.id for gate in offline.planning.plan(get_runbook("freeze"), offline.request("freeze")).refusals
+        ] == ["node-unreachable"]
+        plan = offline.planning.plan(
+            get_runbook("freeze"), offline.request("freeze", overrides=list_gate_ids(freeze.FREEZE_GATES))
+        )
         assert [share.member for share in plan.chosen.shares] == ["a", "b"]
 
     def test_freeze_and_thaw_refuse_nodes_claimed_by_other_operation(self, offline: OperationsOnFakes) -> None:
@@ -137,12 +140,12 @@ class TestFreezePlans:
 
     def test_thaw_refuses_cluster_without_frozen_node(self, offline: OperationsOnFakes) -> None:
         with pytest.raises(Refusal, match="no node of demo is frozen"):
-            offline.planning.thaw(offline.request("thaw"))
+            offline.planning.plan(get_runbook("thaw"), offline.request("thaw"))
 
     def test_freeze_digest_ignores_measured_unit_states(self, offline: OperationsOnFakes) -> None:
-        first = offline.planning.freeze(offline.request("freeze"))
+        first = offline.planning.plan(get_runbook("freeze"), offline.request("freeze"))
         offline.machines["a"].units["kube-scheduler.service"].state = "failed"
-        second = offline.planning.freeze(offline.request("freeze", operation="freeze-9"))
+        second = offline.planning.plan(get_runbook("freeze"), offline.request("freeze", operation="freeze-9"))
         assert first.chosen.digest() == second.chosen.digest()
         assert first.chosen.shares[0].note != second.chosen.shares[0].note
 
@@ -176,7 +179,7 @@ class TestFreezeAndThaw:
             fakes.reboot("b")
             assert fakes.units == STOPPED
             with pytest.raises(Refusal, match="is already frozen"):
-                fakes.planning.freeze(fakes.request("freeze", operation="freeze-9"))
+                fakes.planning.plan(get_runbook("freeze"), fakes.request("freeze", operation="freeze-9"))
             result = await fakes.run("thaw")
             assert (result.outcome, get_exit_code(result), result.error) == ("thawed", 0, None)
         assert fakes.units == RUN
@@ -231,7 +234,7 @@ class TestFreezeAndThaw:
             assert (await fakes.run("restore")).outcome == Outcome.RESTORED
         assert fakes.units == dict.fromkeys("abc", ("active",) * 3)
         with pytest.raises(Refusal, match="no node of demo is frozen"):
-            fakes.planning.thaw(fakes.request("thaw", operation="thaw-9"))
+            fakes.planning.plan(get_runbook("thaw"), fakes.request("thaw", operation="thaw-9"))
 
     @pytest.mark.long
     async def test_second_freeze_adds_node_that_was_unreachable(self, fakes: OperationsOnFakes) -> None:

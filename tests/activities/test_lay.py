@@ -20,7 +20,6 @@ from quorate.converge import RemainingActs, Wait
 from quorate.engine.approved_plan import BundleRef
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import HoldChoice, Plan
-from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput, Busy, CommandFailed, Refusal
 from quorate.inventory.machines import Component
 from quorate.node.facts.probe import NodeState, PathState, UnitState
@@ -36,6 +35,7 @@ from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
+from quorate.runbook import Outcome
 from quorate.runbooks.adopt import find_adoption_point
 from quorate.runbooks.lay import (
     LAY_STEPS,

@@ -16,11 +16,11 @@ from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result
 from quorate.engine.record_layout import get_record_directory
-from quorate.engine.runbook import Outcome
 from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.backup_policy import Retention
 from quorate.inventory.stores import Store
 from quorate.operation_ids import format_operation_id
+from quorate.runbook import Outcome
 from quorate.runbooks.prune import PruneRequest, PruneResult, PruneStepInput
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.journal import MemoryJournal

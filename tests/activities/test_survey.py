@@ -22,7 +22,6 @@ from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import encode_result
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
-from quorate.engine.runbook import Outcome
 from quorate.errors import Archived, Denied, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.inventory.machines import Jump, Kubernetes
@@ -32,6 +31,7 @@ from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Node
 from quorate.restore.gates import RestoreCase, check_quorum_lost
+from quorate.runbook import Outcome
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts, Unit
 from tests.fakes.memory import PlainMemory

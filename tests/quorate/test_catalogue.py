@@ -19,9 +19,9 @@ from quorate.backup.catalogue import (
 )
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, load_lineages
-from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput, Corrupt
 from quorate.etcd.key_differences import LiveKeys
+from quorate.runbook import Outcome
 from tests.fakes.etcd import CLUSTER
 from tests.fakes.store import MemoryStore
 from tests.support.manifests import STORED_BYTES, prod_manifest, store_with

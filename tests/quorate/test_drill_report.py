@@ -7,15 +7,7 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from quorate.drill.verdict import build_drill_result
-from quorate.engine.recovery_times import (
-    Check,
-    CreatedResource,
-    DrillVerdict,
-    OutageGap,
-    ProbeResult,
-    ProbeTries,
-    RecoveryTimes,
-)
+from quorate.engine.recovery_times import Check, CreatedResource, OutageGap, ProbeResult, ProbeTries, RecoveryTimes
 from quorate.errors import Corrupt
 from quorate.report.builder import build_report
 from quorate.report.html_page import render_html_page
@@ -24,6 +16,7 @@ from quorate.report.markdown import render_markdown
 from quorate.report.objectives import build_compared_operation
 from quorate.report.seal import open_sealed_report
 from quorate.report.trends import build_trends
+from quorate.runbook import DrillVerdict
 from quorate.runbooks.drill import DataLoss, DrillObservations, DrillPeriod, FaultStageTimes
 from tests.support.drill_workflow import LEADER_FAILOVER, drill_request
 from tests.support.sample_reports import GOLDEN, HOSTILE, RECORDS, drill_result, make_file, report_of_drill

@@ -9,8 +9,7 @@ import pytest
 
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
-from quorate.engine.recovery_times import TIME_DEFINITIONS, Check, CreatedResource, DrillVerdict
-from quorate.engine.runbook import Judgement
+from quorate.engine.recovery_times import TIME_DEFINITIONS, Check, CreatedResource
 from quorate.monitoring.metrics import list_outcomes
 from quorate.report.builder import build_report
 from quorate.report.chart_layout import CHART_LEFT, CHART_WIDTH
@@ -22,7 +21,8 @@ from quorate.report.input import CANARY_LEASE, ReportInput, get_recovery_times
 from quorate.report.markdown import render_markdown
 from quorate.report.objectives import build_compared_operation, judge_outcome
 from quorate.report.trends import build_trends
-from quorate.runbooks import get_runbook
+from quorate.runbook import DrillVerdict, Judgement
+from quorate.runbook_table import get_runbook
 from quorate.runbooks.drill import DataLoss
 from tests.support.sample_reports import (
     CREATED_AT,

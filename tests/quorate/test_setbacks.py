@@ -26,7 +26,6 @@ from quorate.diagnosis.recovery_options import advise_restore_despite_claim
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import encode_result
-from quorate.engine.runbook import Outcome
 from quorate.engine.step_results import KeyListing
 from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.data_loss import LossAccount
@@ -35,6 +34,7 @@ from quorate.inventory.backup_policy import Retention
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.restore.outage import close_loss_account
+from quorate.runbook import Outcome
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup_steps import BackupRun
 from tests.support.cluster_states import HEALTHY, node_with_etcd

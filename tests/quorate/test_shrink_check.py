@@ -18,9 +18,9 @@ from quorate.backup.request import build_backup_request
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, load_lineages
 from quorate.engine.record_layout import get_record_directory
-from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput
 from quorate.ports import ObjectStore
+from quorate.runbook import Outcome
 from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline, list_shrink_suspicions
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.store import MemoryStore

@@ -19,7 +19,8 @@ from quorate.node.leftovers import (
     parse_leftover_name,
     parse_leftovers,
 )
-from quorate.runbooks import get_exit_code, tidy
+from quorate.runbook_table import get_exit_code
+from quorate.runbooks import tidy
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest
 from tests.support.operations_on_fakes import OperationsOnFakes

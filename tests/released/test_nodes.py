@@ -12,8 +12,8 @@ import pytest
 from temporalio.testing import WorkflowEnvironment
 
 from quorate.engine.plan import HoldChoice
-from quorate.engine.runbook import Outcome
 from quorate.node.leftovers import list_live_paths, parse_leftover_name
+from quorate.runbook import Outcome
 from quorate.runbooks.adopt import (
     PLAN_FILE,
     AdoptedOperation,

@@ -21,11 +21,11 @@ from activities.undelete.admission_fence import find_fence_revision, remove_fenc
 from quorate.converge import Receipt
 from quorate.engine.approval import APPROVAL_NAMESPACE, check_passkey_origin
 from quorate.engine.operation import Hold, HoldResolution, OperationResult
-from quorate.engine.operation_lock import Lock
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.undeletion import UndeletedObjects
 from quorate.errors import NotApproved
+from quorate.runbook import Lock
 from quorate.runbooks.adopt import PLAN_FILE, TAKEN_FILE, NodeTraces, find_adoption_point, parse_claim
 from quorate.runbooks.undelete import COMPARE_STEP, CREATE_STEP, UndeleteStepInput, encode_undeleted_objects
 from quorate.ssh_signatures import format_fingerprint, parse_signature

@@ -30,7 +30,7 @@ from worker.runtime.temporal_connection import order_search_attributes
 from workflows.backup import Backup
 from workflows.prove import Prove
 from workflows.prune import Prune
-from workflows.scheduled_backup import ScheduledBackup
+from workflows.scheduled_runs import ScheduledBackup
 from workflows.verify import Verify
 
 SCHEDULE_ID = "quorate/demo/backup"

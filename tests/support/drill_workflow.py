@@ -20,9 +20,9 @@ from quorate.engine.decisions import Decision
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.recovery_times import Check, OutageGap, ProbeResult, ProbeTries, ProbeVerb
-from quorate.engine.runbook import Outcome
 from quorate.inventory.parser import parse_inventory
 from quorate.node.supervision.systemd import SystemdUnit
+from quorate.runbook import Outcome
 from quorate.runbooks.drill import (
     ApiServerFiles,
     CheckWatchInput,

@@ -61,8 +61,7 @@ from workflows.drill import Drill
 from workflows.prove import Prove
 from workflows.prune import Prune
 from workflows.restore import Restore
-from workflows.scheduled_backup import ScheduledBackup
-from workflows.scheduled_drill import ScheduledDrill
+from workflows.scheduled_runs import ScheduledBackup, ScheduledDrill
 from workflows.verify import Verify
 
 Handle = WorkflowHandle[Any, Any]

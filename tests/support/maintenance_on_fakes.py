@@ -16,7 +16,7 @@ from tests.support.demo_cluster import inventory
 from tests.support.operations_on_fakes import INVENTORY_ROOT, OperationsOnFakes
 from tests.support.queues import STEPS_QUEUE
 from worker.runtime.temporal_connection import order_search_attributes
-from workflows.scheduled_maintenance import ScheduledMaintenance
+from workflows.scheduled_runs import ScheduledMaintenance
 
 
 @workflow.defn(name="backup", sandboxed=False)

@@ -29,6 +29,7 @@ from quorate.node.tar_archive import PackedFile
 from quorate.node.tls.leaf_files import SERVER, LeafCertificate, LeafPlace, NodeLeaves
 from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.remote.command import build_node
+from quorate.runbook_table import get_runbook
 from quorate.runbooks import lay, maintain, replace_member, restore, rotate_certificates, tidy
 from quorate.runbooks.tidy import LeftoverDecision
 from tests.fakes.machine import FakeHosts, Machine, Unit
@@ -45,14 +46,13 @@ from workflows.maintain import Maintain
 from workflows.replace_member import ReplaceMember
 from workflows.restore import Restore
 from workflows.rotate_certificates import RotateCertificates
-from workflows.thaw import Thaw
-from workflows.tidy import Tidy
+from workflows.runbook_workflows import WORKFLOW_BY_RUNBOOK
 
 Handle = WorkflowHandle[Any, OperationResult]
 WORKFLOWS = {
     "freeze": Freeze,
-    "thaw": Thaw,
-    "tidy": Tidy,
+    "thaw": WORKFLOW_BY_RUNBOOK["thaw"],
+    "tidy": WORKFLOW_BY_RUNBOOK["tidy"],
     "restore": Restore,
     "replace-member": ReplaceMember,
     "lay": Lay,
@@ -210,7 +210,7 @@ class OperationsOnFakes(RestoreOnFakes):
             whole = (
                 tidy.plan_tidy(request, self.seen, self.rows)
                 if kind == "tidy"
-                else getattr(self.planning, kind)(request)
+                else self.planning.plan(get_runbook(kind), request)
             )
         steps = tuple(replace(step, patience_s=self.patience_s) for step in whole.chosen.steps)
         return replace(whole, chosen=replace(whole.chosen, steps=steps))

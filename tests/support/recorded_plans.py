@@ -23,7 +23,7 @@ from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.undeletion import Omission, UndeletedObjects
 from quorate.operation_ids import format_operation_id
-from quorate.runbooks import find_runbook
+from quorate.runbook_table import find_runbook
 from quorate.runbooks.undelete import CREATE_STEP, encode_undeleted_objects
 from tests.support.endings import Ending, Handle, decided, ended
 from tests.support.queues import STEPS_QUEUE

@@ -59,8 +59,7 @@ from workflows.maintain import Maintain
 from workflows.replace_member import ReplaceMember
 from workflows.restore import Restore
 from workflows.rotate_certificates import RotateCertificates
-from workflows.thaw import Thaw
-from workflows.tidy import Tidy
+from workflows.runbook_workflows import WORKFLOW_BY_RUNBOOK
 
 MEMBER_SNAPSHOT = replace(snapshot_ref(), id="demo/20261121T120000Z-44", revision=44)
 NUMBERS = itertools.count(1)
@@ -242,8 +241,8 @@ class RestoreOnFakes:
                 workflows=[
                     Restore,
                     Freeze,
-                    Thaw,
-                    Tidy,
+                    WORKFLOW_BY_RUNBOOK["thaw"],
+                    WORKFLOW_BY_RUNBOOK["tidy"],
                     ReplaceMember,
                     Lay,
                     Maintain,

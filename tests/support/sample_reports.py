@@ -20,21 +20,14 @@ from quorate.audit import canonical_json, chain_record
 from quorate.backup.catalogue import Manifest
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
-from quorate.engine.recovery_times import (
-    Check,
-    CreatedResource,
-    DrillVerdict,
-    OutageGap,
-    ProbeResult,
-    ProbeTries,
-    RecoveryTimes,
-)
+from quorate.engine.recovery_times import Check, CreatedResource, OutageGap, ProbeResult, ProbeTries, RecoveryTimes
 from quorate.operation_ids import format_operation_id
 from quorate.report.builder import build_report
 from quorate.report.document import ComparedOperation, Report
 from quorate.report.input import DRILL_RESULT_ADAPTER, ReportInput, SnapshotProvenance
 from quorate.report.objectives import build_compared_operation
 from quorate.report.seal import seal_report
+from quorate.runbook import DrillVerdict
 from quorate.runbooks.drill import DataLoss, DrillResult
 from quorate.ssh_signatures import format_fingerprint
 from worker.inventory_file import load_settings

@@ -18,7 +18,7 @@ from temporalio.testing import WorkflowEnvironment
 from quorate.engine.approval import format_approval_message
 from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import Gate
-from quorate.engine.runbook import Outcome
+from quorate.runbook import Outcome
 from quorate.ssh_signatures import Signer, parse_public_key
 from tests.support.passkeys import read_auditor_commands, run_shell
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, wait_for_approval_request

@@ -25,7 +25,7 @@ from quorate.errors import NoDaemon
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.operation_ids import ULID_LETTERS
 from quorate.restore.gates import RESTORE_GATE_IDS
-from quorate.runbooks import get_runbook
+from quorate.runbook_table import get_runbook
 from tests.support.demo_plans import plan, replacement_plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest

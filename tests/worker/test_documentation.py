@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.inventory.parser import parse_inventory
-from quorate.runbooks import list_runbooks
+from quorate.runbook_table import list_runbooks
 from tests.support.documented_answers import documented_rows, undocumented
 from tests.support.documented_commands import FENCE, commands, every_flag, unknown_words
 from tests.support.interface import commands as every_command

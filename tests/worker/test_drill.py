@@ -24,13 +24,13 @@ from quorate.drill.targets import (
 )
 from quorate.drill.verdict import build_drill_result
 from quorate.engine.operation import OperationResult
-from quorate.engine.recovery_times import Check, CreatedResource, DrillVerdict, OutageGap, ProbeResult, ProbeTries
-from quorate.engine.runbook import Outcome
+from quorate.engine.recovery_times import Check, CreatedResource, OutageGap, ProbeResult, ProbeTries
 from quorate.errors import BadInput, NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, HashKV
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
 from quorate.node.supervision.systemd import SystemdUnit
+from quorate.runbook import DrillVerdict, Outcome
 from quorate.runbooks.drill import (
     ApiServerFiles,
     DataLoss,

@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from quorate.engine.recovery_times import Check, DrillVerdict
+from quorate.engine.recovery_times import Check
 from quorate.errors import Refusal
+from quorate.runbook import DrillVerdict
 from quorate.runbooks.drill import DrillResult
 from tests.support.demo_cluster import INVENTORY
 from worker.__main__ import run_command_line

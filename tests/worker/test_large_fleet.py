@@ -49,7 +49,7 @@ from worker.runtime.wiring import Wiring
 from worker.service.schedules.schedule_status import list_schedule_ids, read_schedule_status
 from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
-from workflows.scheduled_backup import ScheduledBackup
+from workflows.scheduled_runs import ScheduledBackup
 
 SCHEDULED_BACKUPS = DEFAULT_PACING.scheduled_backups
 NAMES = ("demo", *(f"c{number}" for number in range(LARGE_FLEET_ABOVE)))

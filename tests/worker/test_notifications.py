@@ -15,7 +15,6 @@ import pytest
 from activities.adapters.webhooks import HttpWebhooks
 from quorate.engine.operation import AwaitedApproval, Hold
 from quorate.engine.plan import HoldChoice
-from quorate.engine.recovery_times import DrillVerdict
 from quorate.errors import BadInput, Denied, Failed, QuorateError, Unreachable
 from quorate.inventory.parser import parse_inventory
 from quorate.monitoring.metrics import RunOutcome
@@ -27,6 +26,7 @@ from quorate.monitoring.notifications import (
     build_hold_notification,
     build_run_notifications,
 )
+from quorate.runbook import DrillVerdict
 from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_reports import drill_result

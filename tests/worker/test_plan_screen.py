@@ -12,7 +12,7 @@ from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from quorate.engine.undeletion import Omission, Untouched
-from quorate.runbooks import list_runbooks
+from quorate.runbook_table import list_runbooks
 from quorate.runbooks.restore import plan_restore
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.manifests import manifest

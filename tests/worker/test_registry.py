@@ -11,8 +11,9 @@ from temporalio import activity
 import quorate.runbooks
 from activities.engine.registration import Activities, collect_activities
 from quorate.engine.approved_plan import Step
-from quorate.engine.runbook import Runbook
-from quorate.runbooks import list_runbooks
+from quorate.engine.procedure import load_procedure
+from quorate.runbook import Runbook
+from quorate.runbook_table import list_runbooks
 from quorate.runbooks.rolling_plan import BACKUP_STEP
 from tests.support.demo_cluster import INVENTORY
 from worker.daemon.temporal.registry import list_step_activities, list_stream_activities
@@ -39,7 +40,7 @@ def list_verbs(steps: Iterable[Step]) -> set[str]:
 @pytest.mark.parametrize("runbook", list_runbooks(), ids=lambda runbook: runbook.name)
 def test_every_step_of_a_runbook_is_registered_on_its_queue(wiring: Wiring, runbook: Runbook) -> None:
     activities = list_stream_activities(wiring) if runbook.moves_backups else list_step_activities(wiring)
-    needed = list_verbs(runbook.steps) | {"ledger.seal"}
+    needed = list_verbs(load_procedure(runbook).steps) | {"ledger.seal"}
     if runbook.changes_nodes:
         needed |= {f"plan.{runbook.name}", "ledger.write"}
     assert needed - set(list_names(activities)) == set()
@@ -50,7 +51,7 @@ def test_steps_that_only_some_plans_have_are_registered(wiring: Wiring) -> None:
     values = [value for module in modules for value in vars(importlib.import_module(module.name)).values()]
     groups = (value if isinstance(value, tuple) else (value,) for value in values)
     verbs = list_verbs(step for group in groups for step in group if isinstance(step, Step))
-    assert verbs > list_verbs(step for runbook in list_runbooks() for step in runbook.steps)
+    assert verbs > list_verbs(step for runbook in list_runbooks() for step in load_procedure(runbook).steps)
     assert verbs - {*list_names(list_step_activities(wiring)), *list_names(list_stream_activities(wiring))} == set()
 
 

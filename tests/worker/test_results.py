@@ -3,8 +3,8 @@
 import pytest
 
 from quorate.engine.operation import OperationResult
-from quorate.engine.runbook import Outcome
 from quorate.etcd.key_differences import KINDS_MAX, KeyDifference, compare_keys, limit_differences
+from quorate.runbook import Outcome
 from quorate.runbooks.prove import ProveResult
 from quorate.runbooks.verify import VerifyResult
 from quorate.text.age import format_age_limit

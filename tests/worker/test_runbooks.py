@@ -13,15 +13,16 @@ from pathlib import Path
 import pytest
 
 from quorate.engine.plan import HoldChoice
+from quorate.engine.procedure import load_procedure
 from quorate.errors import list_error_kinds
 from quorate.inventory.machines import Component, EtcdSettings
-from quorate.runbooks import backup, list_runbooks, restore
+from quorate.runbook_table import list_runbooks
+from quorate.runbooks import backup, restore
 from quorate.text.released_strings import RETIRED_GATE_IDS
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 from tests.support.page_ids import list_findings, list_gates
 from tests.support.pages import read_page
-from tests.support.repository import ROOT
 from tests.support.restore_on_fakes import healthy_machine
 from tests.support.runbook_commands import (
     ADMIT_INDEX,
@@ -40,8 +41,9 @@ from tests.support.runbook_commands import (
     step_heading,
 )
 from worker.daemon.temporal.registry import WORKFLOWS
+from workflows.runbook_workflows import WORKFLOW_BY_RUNBOOK
 
-STEPS = {each.name: each.steps for each in list_runbooks()}
+STEPS = {each.name: load_procedure(each).steps for each in list_runbooks()}
 OTHER_PAGES = {"restore-kubeadm", "restore-systemd", "errors"}
 MAIN_HEADINGS = ["With Quorate", "By hand", "When it stops"]
 RESTORE_STEPS_PAGE = "steps/restore"
@@ -64,30 +66,7 @@ def is_typed_by_hand(line: str) -> bool:
 
 
 def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
-    helpers = {
-        "planned-operation",
-        "first-member",
-        "virtual-address",
-        "before-and-after",
-        "admission",
-        "linear",
-        "plan-execution",
-        "plan-query",
-        "rehearsal-query",
-        "rolling-operation",
-        "timeouts",
-        "uncancellable",
-        "cancellable-work",
-        "decision-log",
-        "child-operations",
-        "drill-stages",
-        "drill-watch",
-        "scheduled-backup",
-        "scheduled-drill",
-        "scheduled-maintenance",
-        "active-daemon",
-    }  # what is due is a runbook that has a page
-    workflows = {path.stem.replace("_", "-") for path in ROOT.glob("workflows/[!_]*.py")} - helpers
+    workflows = set(WORKFLOW_BY_RUNBOOK)
     assert workflows == {path.stem for path in RUNBOOKS.glob("*.md")} - OTHER_PAGES == set(STEPS)
 
 

@@ -15,8 +15,8 @@ from temporalio.testing import WorkflowEnvironment
 
 from activities.engine.registration import collect_activities
 from quorate.converge import Receipt
-from quorate.engine.runbook import Outcome
 from quorate.engine.step_input import ClusterStepInput
+from quorate.runbook import Outcome
 from quorate.runbooks.backup import BackupResult
 from quorate.schedule.temporal_names import ServerNames
 from tests.support.backup_steps import BackupRun, filled_cluster, seal_record

@@ -12,9 +12,9 @@ from quorate.advice import advise
 from quorate.diagnosis.finding import Finding
 from quorate.engine.operation import AwaitedApproval, Hold, OperationResult
 from quorate.engine.plan import Gate
-from quorate.engine.runbook import Outcome
 from quorate.errors import Failed
 from quorate.etcd.key_differences import compare_keys
+from quorate.runbook import Outcome
 from tests.support.demo_plans import plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.__main__ import report_error

@@ -13,9 +13,9 @@ from temporalio.testing import WorkflowEnvironment
 from quorate.engine.operation import AdoptedOperation, OperationResult
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import HoldChoice
-from quorate.engine.runbook import Outcome
 from quorate.errors import BadInput, Corrupt, Refusal
 from quorate.restore.data_locations import describe_data_locations
+from quorate.runbook import Outcome
 from quorate.runbooks.adopt import (
     TURNS_PER_ADOPTION,
     ClaimRecord,

@@ -15,10 +15,10 @@ from quorate.database.wal import ENTRY_RECORD
 from quorate.engine.decisions import describe_consequence
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
-from quorate.engine.runbook import Outcome
 from quorate.errors import DidNotConverge
 from quorate.protobuf import encode_protobuf_field
 from quorate.restore.key_listing_step import omit_key_listing
+from quorate.runbook import Outcome
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan_with_authentication
 from tests.support.restore_commands import KEEP_DATA, PLACE_DATA, START_ETCD, STOP_ETCD

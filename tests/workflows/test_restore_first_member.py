@@ -10,7 +10,7 @@ from temporalio.testing import WorkflowEnvironment
 from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.engine.record_layout import ADMISSION_FILE
-from quorate.engine.runbook import Outcome
+from quorate.runbook import Outcome
 from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO
 from tests.fakes.machine import start
 from tests.fakes.member_files import DAMAGED_PAGE, build_database, build_log

@@ -8,8 +8,8 @@ import pytest
 from temporalio.testing import WorkflowEnvironment
 
 from quorate.engine.plan import HoldChoice
-from quorate.engine.runbook import Outcome
 from quorate.errors import Unreachable
+from quorate.runbook import Outcome
 from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
 from worker.runtime.activity_status import read_activities
 

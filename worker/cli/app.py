@@ -10,6 +10,7 @@ import typer
 
 from quorate.advice import advise
 from quorate.errors import BadInput
+from quorate.runbook_table import NODE_COMMANDS
 from worker.cli import status, version
 from worker.cli.common.command_classes import install_help_screens
 from worker.cli.common.context import get_cli_context
@@ -20,12 +21,10 @@ from worker.service.inputs import parse_duration_option
 
 # The file of each name has a function of that name, or the group `app`.
 COMMANDS = (
-    "status", "init", "inspect", "backup", "changes", "restore", "plan", "freeze", "thaw", "replace-member",
-    "defrag", "tidy", "lay", "maintain", "rotate-certificates", "rotate-authority", "preflight", "scale",
-    "update-member", "migrate", "upgrade", "start-member", "undelete", "revert", "approve", "watch", "retry", "skip",
-    "rollback", "abort", "cancel", "adopt", "accept", "operations", "snapshots", "drill", "keys", "kit", "schedule",
-    "audit", "report", "hosts", "config", "page", "doctor", "console", "up", "reload", "down", "help", "version",
-    "fetch-etcd", "set-flags",
+    "status", "init", "inspect", "backup", "changes", "plan", *sorted(NODE_COMMANDS), "defrag", "preflight",
+    "approve", "watch", "retry", "skip", "rollback", "abort", "cancel", "adopt", "accept", "operations", "snapshots",
+    "drill", "keys", "kit", "schedule", "audit", "report", "hosts", "config", "page", "doctor", "console", "up",
+    "reload", "down", "help", "version", "fetch-etcd",
 )  # fmt: skip
 TIMEOUT_S_MAX = 120.0  # a node that needs longer fails the steps of every operation
 OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a command's output format

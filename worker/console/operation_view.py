@@ -15,11 +15,12 @@ from quorate.diagnosis.option_comparison import (
 )
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import Outcome
 from quorate.errors import QuorateError
 from quorate.report.audit_acts import count_attempts, read_recorded_acts
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import JUDGEMENT_SIGNS, explain_outcome, judge_outcome
+from quorate.runbook import Outcome
+from quorate.runbook_table import get_abilities
 from quorate.text.released_strings import CANCELLED, format_actor, parse_decision
 from quorate.undelete.rejections import cut_after_denial
 from worker.console.step_rows import PhaseRow, StepRow, build_recorded_progress, list_phase_rows, list_step_rows
@@ -98,7 +99,7 @@ class OperationPageView:
     @property
     def step_count(self) -> int:
         """The number of planned steps. It is 0 for a drill, which names its steps only when it begins them."""
-        return 0 if self.detail.kind == "drill" else sum(1 for row in self.steps if row.number)
+        return 0 if get_abilities(self.detail.kind).runs_scenario else sum(1 for row in self.steps if row.number)
 
 
 def build_page_view(detail: OperationDetail) -> OperationPageView:
@@ -137,7 +138,7 @@ def get_outcome_tone(kind: str, outcome: str, findings: tuple[object, ...] = ())
 
 def build_plan_view(plan: Plan, requested_at: float) -> PlanView:
     """Describe the plan as its requester saw it, so that the age of its snapshot stays the same a year later."""
-    is_restore, source = plan.chosen.runbook == "restore", []
+    is_restore, source = plan.chosen.abilities.restores_cluster, []
     if is_restore:
         source = plan_text.describe_restore_source(plan, requested_at)
     elif plan.chosen.undeletion:

@@ -18,9 +18,9 @@ from activities.cluster.survey import has_leader
 from activities.engine.store_wrappers import TimeLimitedStore
 from quorate.backup.catalogue import select_manifests
 from quorate.backup.cluster_listing import list_cluster_objects
-from quorate.engine.operation_lock import get_lock
 from quorate.errors import Busy, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, build_etcd_target
+from quorate.runbook_table import get_lock
 from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
 from quorate.schedule.due_runs import FAILED_OUTCOME, FOLLOWER_ACTOR, SKIPPED_OUTCOME
 from worker.daemon.monitoring.pacing import Pacing, get_pacing

@@ -33,8 +33,7 @@ from temporalio.runtime import Runtime, TelemetryConfig
 from temporalio.service import RPCError, RPCStatusCode
 
 from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
-from quorate.engine.operation_lock import Lock, get_lock, moves_backups
-from quorate.engine.runbook import RunbookResult
+from quorate.engine.procedure import load_procedure
 from quorate.errors import (
     BadInput,
     Busy,
@@ -49,7 +48,8 @@ from quorate.errors import (
     list_error_kinds,
 )
 from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
-from quorate.runbooks import get_runbook
+from quorate.runbook import Lock, RunbookResult
+from quorate.runbook_table import get_abilities, get_lock, get_runbook, moves_backups
 from quorate.schedule.temporal_names import ServerNames
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
@@ -303,7 +303,9 @@ class OperationsClient:
         raise BadInput(f"there is no operation {operation}", next=advise("operations ls"))
 
     def get_run_handle(self, run: OperationRun) -> WorkflowHandle[Any, Any]:
-        return self.get_workflow_handle(run.workflow_id, run.run_id, (run.runbook or get_runbook("restore")).result)
+        return self.get_workflow_handle(
+            run.workflow_id, run.run_id, load_procedure(run.runbook or get_runbook("restore")).result
+        )
 
     def get_workflow_handle(
         self, workflow_id: str, run_id: str | None, result_type: Any = None
@@ -375,7 +377,9 @@ class OperationsClient:
             awaiting=await description.memo_value("awaiting", None, type_hint=AwaitedApproval),
             activities=await read_activities(description, last_progress),
             note=note,
-            child=await self.read_child_status(run) if run.kind == "drill" and not is_closed else None,
+            child=await self.read_child_status(run)
+            if get_abilities(run.kind).runs_scenario and not is_closed
+            else None,
         )
 
     async def read_child_status(self, drill: OperationRun) -> OperationStatus | None:
@@ -399,7 +403,7 @@ class OperationsClient:
         from quorate.engine.operation import OperationProgress
         from quorate.runbooks.backup import BackupProgress
 
-        result_type: Any = BackupProgress if run.kind == "backup" else OperationProgress
+        result_type: Any = BackupProgress if get_abilities(run.kind).stores_backup else OperationProgress
         try:
             answer = await self.get_run_handle(run).query(
                 "progress", result_type=result_type, rpc_timeout=STATUS_TIMEOUT

@@ -46,6 +46,7 @@ from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver
 from quorate.remote.command import Node, Ticket, has_proxy_command
 from quorate.restore.untried_distributions import list_tried_distributions
+from quorate.runbook import Runbook, Survey
 from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.own_outcome import seal_outcome
@@ -458,13 +459,13 @@ class Wiring(StoreWiring):
             apis=ForwardedApis(self.kube_apis, self.hosts),
             releases=self.releases,
         )
-        planners = {**rolling.planners, "undelete": self._plan_undelete, "revert": self._plan_revert}
+        planners = {**rolling.planners, Survey.DELETED_DATA: self._plan_undelete}
         return PlanActivities(
             surveyor=surveyor,
             hosts=hosts,
             clock=time,
             secrets=self.secrets,
-            rolling=planners,
+            other_planners=planners,
             with_timeout=self._build_patient_planning,
             list_tried=self.list_tried_distributions,
         )
@@ -473,17 +474,12 @@ class Wiring(StoreWiring):
         """List the distributions on which a drill has passed."""
         return list_tried_distributions(self.settings.inventory, list_drilled_clusters(self.settings.operations))
 
-    def _plan_undelete(self, request: OperationRequest) -> Plan:
+    def _plan_undelete(self, _: Runbook, request: OperationRequest) -> Plan:
         from activities.undelete.planner import plan_chosen_undelete
 
         return plan_chosen_undelete(
             request, keys=self.prefix_activities, records=self.exact_activities, objects=self.undelete_activities
         )
-
-    def _plan_revert(self, request: OperationRequest) -> Plan:
-        from quorate.runbooks.revert import plan_revert
-
-        return plan_revert(request)
 
     @cached_property
     def exact_activities(self) -> ExactActivities:

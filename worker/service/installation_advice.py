@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from quorate.advice import Advice
-from quorate.diagnosis.advisor import NODE_COMMANDS, get_command_name, list_command_words
+from quorate.diagnosis.advisor import get_command_name, list_command_words
+from quorate.runbook_table import NODE_COMMANDS
 from quorate.text.actor_names import NAME_PLACEHOLDER, find_account_refusal
 from worker.service.console.named_commands import add_actor
 

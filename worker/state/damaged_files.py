@@ -9,8 +9,9 @@ from pathlib import Path
 from activities.durable_files import link_file, replace_file
 from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
-from quorate.engine.operation_lock import Lock, get_lock
 from quorate.engine.record_layout import CLUSTER_FILE
+from quorate.runbook import Lock
+from quorate.runbook_table import get_lock
 from worker.state.record_names import list_record_names
 
 DAMAGED_SUFFIX = ".damaged"

@@ -14,8 +14,8 @@ from quorate.cluster.left_out_members import (
     MembershipChange,
     find_left_out_members,
 )
-from quorate.engine.runbook import Outcome
-from quorate.runbooks import find_runbook
+from quorate.runbook import Outcome
+from quorate.runbook_table import find_runbook, get_abilities
 from worker.state.operation_record import parse_turn, read_operation_cluster
 from worker.state.record_names import RecordNames
 
@@ -88,7 +88,7 @@ def read_membership_change(
     directory: Path, approved_plan: Mapping[str, Any], outcome: str
 ) -> MembershipChange | None:
     """Return the change of the members; None if there is none. A running operation counts from the start of etcd."""
-    if approved_plan.get("runbook") == "replace-member":
+    if get_abilities(str(approved_plan.get("runbook"))).replaces_member:
         replaced = (approved_plan.get("replaced") or {}).get("member")
         return MembershipChange(directory.name, (str(replaced),)) if outcome == "replaced" else None
     if outcome != Outcome.RESTORED and not (outcome in {"", Outcome.HELD} and has_started_etcd(directory)):

@@ -5,6 +5,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.drill.coverage import PASSING_VERDICTS
+from quorate.runbook_table import get_operation_abilities
 from worker.state.operation_record import OperationRecord, read_operation_cluster
 
 
@@ -14,6 +15,7 @@ def list_drilled_clusters(operations: Path) -> Iterator[str]:
         with suppress(OSError):
             files = {path.name: path.read_text(errors="replace")}
             outcome = OperationRecord(path.parent.name, str(path.parent), files).parse_json_file(path.name) or {}
-            has_restored = any(str(each).startswith("restore-") for each in outcome.get("operations") or ())
+            operations_run = map(str, outcome.get("operations") or ())
+            has_restored = any(get_operation_abilities(each).restores_cluster for each in operations_run)
             if has_restored and outcome.get("outcome") in PASSING_VERDICTS:
                 yield read_operation_cluster(path.parent)

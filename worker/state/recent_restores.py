@@ -9,8 +9,8 @@ from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.engine.record_layout import ADMISSION_FILE
-from quorate.engine.runbook import Outcome
 from quorate.errors import CommandFailed, Corrupt, DidNotConverge, Failed, QuorateError
+from quorate.runbook import Outcome
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
 
 RECENT_S = 6 * 3600.0

@@ -10,14 +10,16 @@ from typing import Any
 from activities.durable_files import append_to_file, make_private_directory
 from activities.path_checks import path_exists
 from quorate.diagnosis.kept_data import RecordedNode, is_overdue, select_last_records
-from quorate.engine.runbook import Outcome
 from quorate.inventory.machines import OwnSsh
 from quorate.inventory.models import Inventory
+from quorate.runbook import Outcome
+from quorate.runbook_table import RUNBOOKS
 from worker.state.left_out_records import read_json_object, read_outcome_name
 from worker.state.operation_record import parse_start_time, read_operation_cluster
 from worker.state.record_names import list_record_names
 
-DATA_OPERATIONS = ("restore-", "replace-member-", "scale-", "migrate-")  # they move data, or remove members
+# The prefixes of the operations that move data, or remove members.
+DATA_OPERATIONS = tuple(f"{each.name}-" for each in RUNBOOKS if each.adds_members)
 REMOVE_VERB = "members.retire"
 ADDRESS_FIELDS = ("host_name", "host_key_alias", "port", "user", "sudo")
 SETTLED_DIRECTORY = "former-nodes"  # in the state directory; a file for each operation, a line for each node

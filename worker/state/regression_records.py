@@ -12,10 +12,10 @@ from pydantic import ValidationError
 from activities.durable_files import append_to_file, make_private_directory
 from quorate.comparison.descriptions import Regression
 from quorate.engine.operation import OperationResult
-from quorate.engine.operation_lock import Lock, get_lock
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.record_layout import CLUSTER_FILE
-from quorate.engine.runbook import Outcome
+from quorate.runbook import Outcome
+from quorate.runbook_table import get_operation_abilities
 from worker.state.record_names import list_record_names
 
 CLOSED_DIRECTORY = "regressions"  # in the state directory; a file for each operation, a line for each closed entry
@@ -47,8 +47,8 @@ class RegressionRecords:
 
     def list_open(self, cluster: str) -> tuple[OpenRegression, ...]:
         """List the open regressions of a cluster, the oldest operation first."""
-        names = (name for name in list_record_names(self.operations) if not name.startswith("backup-"))  # most are
-        node_operations = [name for name in names if get_lock(name.rpartition("-")[0]) is Lock.NODES]
+        names = list_record_names(self.operations)
+        node_operations = [name for name in names if get_operation_abilities(name).changes_nodes]
         node_operations.sort(key=lambda name: name.rpartition("-")[2])
         return tuple(
             each for name in node_operations for each in self.list_open_of_operation(name) if each.cluster == cluster

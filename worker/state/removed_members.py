@@ -13,10 +13,10 @@ from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import Outcome
 from quorate.inventory.models import Inventory
 from quorate.restore.removed_members import RemovedMember, select_listed
-from quorate.runbooks import find_runbook, get_runbook
+from quorate.runbook import Outcome
+from quorate.runbook_table import find_runbook, get_runbook
 from worker.state.operation_record import parse_turn
 
 NOTE_FILE = "removed-members.json"

@@ -9,9 +9,9 @@ import pytest
 from playwright.async_api import expect
 
 from quorate.drill.coverage import DrillCoverage
-from quorate.engine.recovery_times import DrillVerdict
 from quorate.monitoring.metrics import RunOutcome
 from quorate.operation_ids import format_operation_id
+from quorate.runbook import DrillVerdict
 from tests.support.browser import check_appearance
 from tests.support.console import run_console, run_fleet_console
 from tests.support.in_process_cli import InProcessCli

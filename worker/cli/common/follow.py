@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rich.live import Live
 
     from quorate.engine.operation import OperationProgress
-    from quorate.engine.runbook import RunbookResult
+    from quorate.runbook import RunbookResult
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationStatus
 

@@ -15,8 +15,8 @@ from quorate.engine.approval import check_requester_name
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import NO_OPTIONS, Options
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import RunbookResult
-from quorate.runbooks import get_runbook
+from quorate.runbook import RunbookResult
+from quorate.runbook_table import get_runbook
 from quorate.text.actor_names import NAME_PLACEHOLDER
 from worker.cli.common.confirmation import ask_for_name, check_confirmation
 from worker.cli.common.context import CliContext, get_cli_context
@@ -79,7 +79,7 @@ def run_planned_command(
             check_requester(cli, request)
             check_confirmation(cli, name, cluster, shared.confirm)
             # Only the hashes show which member differs. Other operations compare the members once they are confirmed.
-            request = replace(request, may_scan=name == "replace-member")
+            request = replace(request, may_scan=runbook.replaces_member)
         starts_at_once = bool(shared.confirm) and not shared.dry_run
         planned = plan_with_consent(
             cli,
@@ -94,7 +94,7 @@ def run_planned_command(
         cli.show_text(lambda: render_plan(plan, cli.style))
         if shared.dry_run:
             return end_planned_dry_run(cli, answer, plan)
-        starts_daemon = name == "restore" and not planned.has_daemon and may_start_daemon(planner.settings)
+        starts_daemon = runbook.restores_cluster and not planned.has_daemon and may_start_daemon(planner.settings)
         check_daemon_runs(planner.settings, has_daemon=planned.has_daemon or starts_daemon)
         if not shared.confirm:
             ask_for_name(cli, runbook.question or name.capitalize(), cluster)
@@ -150,7 +150,7 @@ def follow_planned_operation(
 def end_planned_dry_run(cli: CliContext, answer: ChangeAnswer, plan: Plan) -> int:
     """End a dry run. The next command of a restore names its source, as `plan restore` does."""
     advice = advise_real_command(cli)
-    if plan.chosen.runbook == "restore":
+    if plan.chosen.abilities.restores_cluster:
         assert cli.context
         source = choose_source_options(plan, is_source_named=is_source_named(cli.context))
         advice = advise_real_command(cli, *source, without=SOURCE_PARAMETERS)

@@ -52,9 +52,10 @@ def describe_allowed_gap(name: str, gap_s: float) -> str:
 def describe_drill_scans(scenario: Scenario) -> tuple[str, ...]:
     from quorate.engine.member_scans import COMPARE_MEMBERS, LIST_KEYS, describe_purposes
 
-    runs = {stage.run for stage in scenario.stages}
-    compares = "same-data" in scenario.steady or bool(runs & {"restore", "replace-member"})
-    return describe_purposes([LIST_KEYS] * ("restore" in runs) + [COMPARE_MEMBERS] * compares)
+    runs = [stage.abilities for stage in scenario.stages]
+    compares = "same-data" in scenario.steady or any(each.rebuilds_members for each in runs)
+    purposes = [LIST_KEYS] if any(each.restores_cluster for each in runs) else []
+    return describe_purposes([*purposes, COMPARE_MEMBERS] if compares else purposes)
 
 
 def describe_stage(stage: Stage) -> Iterator[str]:

@@ -8,7 +8,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
 from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
-from quorate.runbooks import get_result_runbook
+from quorate.runbook_table import get_result_runbook
 from quorate.text.quantities import format_seconds
 from worker.cli.views.facts import format_fact, measure_labels, wrap_beside
 from worker.cli.views.format import ViewStyle
@@ -29,7 +29,7 @@ from worker.service.text.results import (
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult
-    from quorate.engine.runbook import RunbookResult
+    from quorate.runbook import RunbookResult
     from quorate.runbooks.backup import BackupResult
     from quorate.runbooks.drill import DrillResult
     from quorate.runbooks.prove import ProveResult

@@ -9,8 +9,8 @@ from datetime import UTC
 from starlette.responses import Response
 
 from quorate.advice import advise
-from quorate.engine.operation_lock import get_lock
 from quorate.errors import Busy, NoAnswer, Refusal, Unreachable
+from quorate.runbook_table import get_lock
 from quorate.text.times import parse_past_time
 from worker.console.charts.time_axis import TimeAxis
 from worker.console.charts.timeline import PERIODS_S, build_timeline, fit_period

@@ -11,9 +11,9 @@ from quorate.diagnosis.advisor import list_causes
 from quorate.diagnosis.finding import Finding
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.monitoring.metrics import RunOutcome
-from quorate.monitoring.record_retention import ROUTINE_KINDS
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import is_objective_met
+from quorate.runbook_table import ROUTINE_KINDS, get_abilities
 from quorate.runbooks.drill import DataLoss
 from worker.console.operation_view import get_outcome_tone
 from worker.console.pages.backups import find_backup_refusal
@@ -55,7 +55,7 @@ async def show_cluster(request: ConsoleRequest) -> Response:
         running=[each for each in fleet.open_operations if each.run.cluster == name],
         backups=list_newest_backups(cluster, health),
         runs=choose_shown_runs(runs),
-        backup_operations={run.snapshot: run.operation for run in runs if run.kind == "backup"},
+        backup_operations={run.snapshot: run.operation for run in runs if get_abilities(run.kind).stores_backup},
         backup_refusal=find_backup_refusal(request),
         text=health_text,
         describe_remedy=describe_remedy,
@@ -91,7 +91,7 @@ def choose_shown_runs(newest_first: Sequence[RunOutcome]) -> list[RunOutcome]:
     runs: dict[object, RunOutcome] = {}
     for run in newest_first:
         runs.setdefault((run.kind, run.result) if run.kind in ROUTINE_KINDS else run.operation, run)
-    restores = [run for run in runs.values() if run.kind == "restore"][: RUNS_SHOWN // 2]
+    restores = [run for run in runs.values() if get_abilities(run.kind).restores_cluster][: RUNS_SHOWN // 2]
     return sorted(runs.values(), key=lambda run: (run not in restores, run.kind in ROUTINE_KINDS))[:RUNS_SHOWN]
 
 

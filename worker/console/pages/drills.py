@@ -7,7 +7,7 @@ from starlette.responses import Response
 
 from quorate.advice import advise
 from quorate.drill.coverage import DrillCoverage
-from quorate.engine.recovery_times import DrillVerdict
+from quorate.runbook import DrillVerdict
 from worker.console.lists import read_choice, select_page
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page

@@ -5,9 +5,10 @@ from collections.abc import Awaitable
 from starlette.responses import HTMLResponse, Response
 
 from quorate.advice import advise
-from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import BadInput, Missing, NoAnswer, Unreachable
 from quorate.report.html_page import PAGE_POLICY
+from quorate.runbook import Lock
+from quorate.runbook_table import get_lock
 from worker.console.operation_cache import DETAIL_AGE_S, read_detail, read_fresh_detail, read_stores
 from worker.console.operation_view import OperationPageView, build_page_view
 from worker.console.pages.steering import build_steering_values

@@ -78,7 +78,7 @@ async def read_command(request: ConsoleRequest) -> PlanCommand:
         command = parse_plan_command(request.path["cluster"], request.query.get("command") or "restore")
     if needs_member(command.advice, lambda: request.settings.inventory):
         return command.with_option(ON_MEMBER, ON_MEMBER)
-    nodes = request.query.getlist("without") if command.runbook == "restore" else []
+    nodes = request.query.getlist("without") if command.abilities.restores_cluster else []
     if evidence := request.query.get("evidence", "").strip():
         return command.with_option("--powered-off", *(f"{node}={evidence}" for node in nodes))
     return command.with_option("--without", *nodes)
@@ -111,7 +111,7 @@ def build_plan_page_view(preview: PlanPreview, reason: str) -> PlanPageView:
 
 def advise_exact_way(command: PlanCommand) -> Advice:
     """Advise the same undelete in the way that needs no sandbox."""
-    if command.runbook != "undelete" or command.list_values("--exact", "--prefix"):
+    if not command.abilities.restores_deleted or command.list_values("--exact", "--prefix"):
         return NO_ADVICE
     return command.without_options(ON_MEMBER).advice.with_arguments("--exact")
 

@@ -10,6 +10,7 @@ from starlette.responses import Response
 
 from quorate.errors import BadInput
 from quorate.report.objectives import JUDGEMENT_SIGNS, judge_outcome
+from quorate.runbook_table import FREQUENT_KINDS
 from worker.console.charts.recovery_plot import RecoveryPlot, build_recovery_plot
 from worker.console.lists import read_choice, read_number, select_page
 from worker.console.request import ConsoleRequest
@@ -18,7 +19,6 @@ from worker.service.answer import Answer
 from worker.service.console.record_selection import (
     ALL_KINDS,
     FIRST_DAY,
-    FREQUENT_KINDS,
     LAST_DAY,
     RecordFilter,
     RecordSelection,

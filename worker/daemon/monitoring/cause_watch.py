@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 
 from quorate.advice import advise
 from quorate.diagnosis.polled_outages import is_backup_since
-from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.members import compute_quorum
 from quorate.monitoring.causes import (
@@ -32,6 +31,7 @@ from quorate.monitoring.notifications import (
     build_lasting_notification,
 )
 from quorate.monitoring.obstacles import STORE_FAILING_S
+from quorate.runbook_table import get_abilities
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor, StoreMonitor
 from worker.daemon.monitoring.cluster_watches import ClusterWatches
 from worker.daemon.monitoring.periodic_checks import run_and_describe_failure
@@ -92,7 +92,7 @@ class CauseWatch:
             incident = format_incident(name, OUTAGE_CAUSE)
             symptoms = OF_SETBACK if outage and outage.outcome == WENT_BACK_OUTCOME else OF_OUTAGE
             causes[name, incident] = Cause(symptoms, now, is_confirmed=bool(outage) or name in announced)
-            if announced.get(name) in {"restore", "drill"}:
+            if get_abilities(announced.get(name, "")).recovers_cluster:
                 monitor.outages.expect_new_cluster(monitor.statuses)
             if is_cut_off or name in announced:
                 self.excused_at[name] = now
@@ -185,7 +185,7 @@ def announces_outage(status: OperationStatus, monitor: ClusterMonitor) -> bool:
     run, progress, members = status.run, status.progress, len(monitor.cluster.members)
     if run.cluster != monitor.name or status.is_closed or status.awaiting:
         return False
-    if get_lock(run.kind) is Lock.DRILL:
+    if get_abilities(run.kind).runs_scenario:
         return progress is None or any(each.id.startswith("lay-") for each in progress.steps)
     keeps_serving = bool(run.runbook and run.runbook.serves) and members > compute_quorum(members)
     return run.changes_nodes and not keeps_serving and not (progress and progress.phase in {"planning", "approval"})

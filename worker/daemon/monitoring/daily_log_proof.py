@@ -8,7 +8,7 @@ from typing import Any
 
 from quorate.errors import Busy
 from quorate.monitoring.metrics import RunOutcome
-from quorate.runbooks.backup import BACKUP_WORKFLOW
+from quorate.runbook_table import get_abilities
 from quorate.runbooks.verify import VERIFY_WORKFLOW
 from quorate.schedule.due_runs import SCHEDULE_ACTOR
 from worker.runtime.operations_client import OperationsClient
@@ -20,10 +20,9 @@ PROOF_EVERY_S = 86400.0
 def is_proof_due(runs: Iterable[RunOutcome], cluster: str, now: float) -> bool:
     """Whether a day has passed since the last verification, or since the first backup if there was none."""
     own = [run for run in runs if run.cluster == cluster]
-    first_backup_at = min((run.began for run in own if run.kind == BACKUP_WORKFLOW), default=now)
-    return (
-        now - max((run.began for run in own if run.kind == VERIFY_WORKFLOW), default=first_backup_at) > PROOF_EVERY_S
-    )
+    first_backup_at = min((run.began for run in own if get_abilities(run.kind).stores_backup), default=now)
+    verified_at = (run.began for run in own if get_abilities(run.kind).verifies_backups)
+    return now - max(verified_at, default=first_backup_at) > PROOF_EVERY_S
 
 
 @dataclass(frozen=True, slots=True)

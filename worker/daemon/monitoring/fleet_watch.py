@@ -12,11 +12,11 @@ from quorate.backup.undelivered import StoreGap
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.member_polls import MemberStatuses, fingerprint_members
 from quorate.drill.coverage import DrillCoverage
-from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import Failed, QuorateError
 from quorate.etcd.data_loss import LossEstimate
 from quorate.monitoring.obstacles import BackupObstacle
-from quorate.monitoring.record_retention import ROUTINE_KINDS
+from quorate.runbook import Lock
+from quorate.runbook_table import ROUTINE_KINDS, get_abilities, get_lock
 from worker.daemon.monitoring.fleet_observations import (
     AgeLimits,
     ClusterObservations,
@@ -202,7 +202,7 @@ class FleetWatch:
                 name,
                 node_operation=operation,
                 is_operation_working=is_working,
-                is_restoring=is_working and bool(status and status.run.kind == "restore"),
+                is_restoring=is_working and bool(status and get_abilities(status.run.kind).restores_cluster),
             )
 
     def _outdate_observations(self, name: str, ended_at: float) -> None:

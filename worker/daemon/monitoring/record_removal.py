@@ -19,6 +19,7 @@ from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
 from quorate.errors import Missing, QuorateError
 from quorate.monitoring.record_retention import find_needed_records, is_routine_before
 from quorate.ports import ObjectStore
+from quorate.runbook_table import get_operation_abilities
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.service.records.operation_history import OperationHistory
@@ -82,7 +83,7 @@ def remove_stored_records(store: ObjectStore, cluster: str, cutoff: float, neede
         for operation in keys
         if is_routine_before(operation, cutoff)
         and operation not in needed
-        and not (operation.startswith("prove-") and has_restored(store, keys[operation]))
+        and not (get_operation_abilities(operation).proves_backup and has_restored(store, keys[operation]))
     )
     batch = tuple(islice(expired, RECORDS_AT_ONCE))
     for record in batch:

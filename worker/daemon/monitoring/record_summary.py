@@ -20,6 +20,7 @@ from quorate.monitoring.notifications import (
     Notification,
     build_run_notifications,
 )
+from quorate.runbook_table import get_abilities
 from worker.daemon.monitoring.fleet_watch import FleetWatch
 from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.daemon.monitoring.pacing import get_pacing
@@ -124,7 +125,7 @@ def summarize_cluster(name: str, runs: list[RunOutcome], removed: RunCounts, inv
     recent_runs = [
         run for run in runs if now - run.ended < GIVE_UP_AFTER_S and run.operation not in incidents.repetitions
     ]
-    backups = [run for run in reversed(runs) if run.kind == "backup"]
+    backups = [run for run in reversed(runs) if get_abilities(run.kind).stores_backup]
     return ClusterRecords(
         tuple(runs),
         samples=tuple(sample_runs(runs, store_counts, removed, get_pacing(inventory).kinds_with_zeros)),

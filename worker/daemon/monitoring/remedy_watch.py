@@ -28,7 +28,6 @@ from quorate.diagnosis.remedy_guards import (
 from quorate.diagnosis.remedy_wait import RemedyWait
 from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest
-from quorate.engine.operation_lock import Lock
 from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.models import Cluster
@@ -37,7 +36,8 @@ from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.notifications import MENDING_OUTCOME, PROPOSED_OUTCOME, Notification
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import build_node
-from quorate.runbooks import get_runbook
+from quorate.runbook import Lock
+from quorate.runbook_table import get_runbook, list_runbook_names
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import OPERATION_TIMEOUTS, Wiring
@@ -246,7 +246,6 @@ class RemedyWatch:
     def _was_added_here(self, member_id: str) -> bool:
         """Tell whether an audit trail has the id as the answer of an action. Only `member add` answers with one."""
         root = self.wiring.settings.operations
-        trails = (
-            path for kind in ("scale", "migrate", "replace-member") for path in root.glob(f"{kind}-*/audit/*.jsonl")
-        )
+        kinds = list_runbook_names(lambda each: each.resizes_cluster or each.replaces_member)
+        trails = (path for kind in kinds for path in root.glob(f"{kind}-*/audit/*.jsonl"))
         return any(f':"{member_id}"' in path.read_text(errors="replace") for path in trails)

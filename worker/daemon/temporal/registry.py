@@ -1,7 +1,5 @@
 """The workflows of the daemon, and the activities of runbook queue."""
 
-import importlib
-
 from pydantic import TypeAdapter
 
 from activities.backup.backup_verification import VerifyActivities
@@ -47,38 +45,25 @@ from activities.rolling.version_change import UpgradeActivities
 from activities.site.kubernetes_records import SiteRecordActivities
 from activities.site.node_preparation import NodePreparationActivities
 from activities.site.server_steps import ServerActivities
-from quorate.engine.runbook import Runbook
-from quorate.runbooks import list_runbooks
+from quorate.runbook_table import list_runbooks
 from worker.daemon.own_checks import build_check_activities
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
 from worker.service.kit.archive import read_kit_settings
 from worker.state.cluster_notes import ClusterNotes
 from workflows.plan_query import PlanQueryWorkflow, RehearsalQueryWorkflow
-from workflows.scheduled_backup import ScheduledBackup
-from workflows.scheduled_drill import ScheduledDrill
-from workflows.scheduled_maintenance import ScheduledMaintenance
-
-
-def load_workflow(runbook: Runbook) -> type:
-    """Return the workflow of a runbook: `replace-member` is `ReplaceMember` in `workflows/replace_member.py`."""
-    words = runbook.name.split("-")
-    workflow_class = getattr(
-        importlib.import_module(f"workflows.{'_'.join(words)}"), "".join(map(str.capitalize, words))
-    )
-    assert isinstance(workflow_class, type)
-    return workflow_class
-
+from workflows.runbook_workflows import WORKFLOW_BY_RUNBOOK
+from workflows.scheduled_runs import ScheduledBackup, ScheduledDrill, ScheduledMaintenance
 
 WORKFLOWS = (
-    *map(load_workflow, list_runbooks()),
+    *WORKFLOW_BY_RUNBOOK.values(),
     ScheduledBackup,
     ScheduledDrill,
     ScheduledMaintenance,
     PlanQueryWorkflow,
     RehearsalQueryWorkflow,
 )
-BACKUP_WORKFLOWS = tuple(load_workflow(runbook) for runbook in list_runbooks() if runbook.moves_backups)
+BACKUP_WORKFLOWS = tuple(WORKFLOW_BY_RUNBOOK[runbook.name] for runbook in list_runbooks() if runbook.moves_backups)
 
 
 def list_step_activities(wiring: Wiring) -> Activities:

@@ -41,7 +41,7 @@ from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
 from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
 from workflows.admission import AdmissionInterceptor
-from workflows.scheduled_backup import ScheduledBackup
+from workflows.scheduled_runs import ScheduledBackup
 
 STEP_SLOTS = 32  # nine nodes, several steps at once, and room for a second cluster
 STREAM_SLOTS = 4

@@ -10,17 +10,15 @@ from quorate.audit import APPROVAL_STEP, DECISION_STEP
 from quorate.errors import Failed
 from quorate.etcd.outages import find_outages
 from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
-from quorate.monitoring.record_retention import ROUTINE_KINDS
 from quorate.report.audit_acts import RecordedAct, read_recorded_acts
 from quorate.report.input import get_operation_title
-from quorate.runbooks import find_runbook
+from quorate.runbook_table import ROUTINE_KINDS, find_runbook, get_abilities, get_operation_kind
 from quorate.text.released_strings import APPROVED, mark_unproved, parse_decision
 from quorate.text.times import format_utc_time
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.wiring import Wiring
 from worker.service.health.fleet import Fleet
 from worker.service.records.record_lookup import read_local_record
-from worker.service.records.results import get_operation_kind
 from worker.state.operation_record import OperationRecord, parse_start_time
 
 OPERATIONS_MAX = 40  # each costs a reading of its audit trail
@@ -88,7 +86,7 @@ def select_operations(fleet: Fleet, cluster: str, *, since: float, until: float)
         if each.cluster == cluster and max((run.ended for run in each.runs), default=math.inf) >= since
     )
     ranked = (
-        (kind == "restore", parse_start_time(name), name)
+        (get_abilities(kind).restores_cluster, parse_start_time(name), name)
         for name in names
         if (kind := get_operation_kind(name)) not in ROUTINE_KINDS and find_runbook(kind)
     )
@@ -103,7 +101,7 @@ def list_operation_events(
     title, began_at = get_operation_title(kind), parse_start_time(operation)
     last_at = max((each.until or each.at for each in acts), default=began_at)
     state = "open" if status else (record.outcome or {}).get("outcome", "without an outcome")
-    sign: EventKind = "restore" if kind == "restore" and state != "refused" else "operation"
+    sign: EventKind = "restore" if get_abilities(kind).restores_cluster and state != "refused" else "operation"
     until = None if status else last_at
     yield TimelineEvent(sign, began_at, until, f"{title}: requested, now {state}", operation, recovery_s)
     yield from list_answer_events(operation, title, acts)

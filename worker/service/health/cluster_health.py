@@ -34,8 +34,6 @@ from quorate.diagnosis.remedy_wait import add_remedy_wait
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.diagnosis.startup import START_WAIT_S, describe_awaited
 from quorate.drill.coverage import DrillCoverage
-from quorate.engine.operation_lock import moves_backups
-from quorate.engine.runbook import Outcome
 from quorate.errors import Failed, NoAnswer
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import compute_quorum
@@ -46,6 +44,8 @@ from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from quorate.ports import ApiHealthReader
 from quorate.restore.moments import MOMENT_OPTION
+from quorate.runbook import Outcome
+from quorate.runbook_table import moves_backups
 from worker.runtime.former_nodes import find_former_node_findings
 from worker.runtime.open_regressions import find_regression_findings
 from worker.runtime.wiring import Wiring

@@ -11,12 +11,12 @@ from quorate.diagnosis.advisor import (
     get_command_name,
 )
 from quorate.errors import NoDaemon, StillRunning
+from quorate.runbook_table import get_operation_kind
 from worker.runtime.daemon_service import may_start_daemon
 from worker.runtime.daemon_status import is_daemon_running
 from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary, sort_worst_first
 from worker.service.health.overview import Overview
 from worker.service.operations.open_operation import get_awaited_answer
-from worker.service.records.results import get_operation_kind
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings

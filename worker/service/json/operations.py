@@ -4,12 +4,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from quorate.runbook_table import get_operation_kind
 from quorate.text.times import format_iso_time
 from worker.service.answer import ABSENT, Answer
 from worker.service.json.open_operation import RunningOperation, build_running_operation
 from worker.service.operations.operations_list import OperationList, read_time_span
 from worker.service.records.record_lookup import compute_plan_digest
-from worker.service.records.results import get_operation_kind
 from worker.state.operation_record import OperationRecord, read_operation_cluster
 
 if TYPE_CHECKING:

@@ -18,9 +18,9 @@ from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import NAMESPACES, decode_key, format_object_key
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
-from quorate.engine.runbook import Outcome
 from quorate.engine.undeletion import FormerState, UndeleteChoice
 from quorate.errors import BadInput, Corrupt
+from quorate.runbook import Outcome
 from quorate.text.times import format_utc_time
 from quorate.undelete.targets import (
     choose_deletion,

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.engine.procedure import load_procedure
 
 if TYPE_CHECKING:
     from quorate.engine.operation import AwaitedApproval, Hold
@@ -112,7 +113,7 @@ def measure_transfer_times(status: OperationStatus) -> dict[str, float]:
 
 def compute_slow_limit_s(status: OperationStatus, step: str) -> float:
     """Return when a step counts as slow. Those of one member are named `defrag:etcd-1`."""
-    usual_steps = status.run.runbook.steps if status.run.runbook else ()
+    usual_steps = load_procedure(status.run.runbook).steps if status.run.runbook else ()
     usual_s = ({each.key: each.expected_s for each in usual_steps} | (status.expected_s or {})).get(step, 0.0)
     return max(SLOW_MEMBER_S if ":" in step else SLOW_S, SLOW_FACTOR * usual_s)
 

@@ -11,16 +11,17 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.audit import find_requester
 from quorate.errors import NoDaemon, QuorateError
+from quorate.runbook_table import get_abilities, get_operation_kind
 from worker.runtime.run_index import list_runs_if_idle
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.records.record_lookup import find_last_ended, read_local_record
-from worker.service.records.results import get_operation_kind, is_done_by_command, read_recorded_result
+from worker.service.records.results import is_done_by_command, read_recorded_result
 from worker.service.server_query import ignore, list_open_operations, query_server, query_server_or_none
 from worker.state.operation_record import OperationRecord, parse_start_time
 from worker.state.record_names import list_record_names
 
 if TYPE_CHECKING:
-    from quorate.engine.runbook import RunbookResult
+    from quorate.runbook import RunbookResult
     from worker.inventory_file import Settings, UnparsedSettings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 
@@ -123,7 +124,9 @@ async def find_latest_operation(settings: Settings, warn: Callable[[str], None] 
 
 def choose_main_operation(open_runs: Iterable[OperationRun]) -> str:
     """Prefer a drill to the operations that it started, then one that changes nodes, then the newest."""
-    return max(open_runs, key=lambda each: (each.kind == "drill", each.changes_nodes, each.started_at)).operation
+    return max(
+        open_runs, key=lambda each: (get_abilities(each.kind).runs_scenario, each.changes_nodes, each.started_at)
+    ).operation
 
 
 async def read_final_result(settings: Settings, operation: str) -> RunbookResult | None:

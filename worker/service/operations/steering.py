@@ -11,12 +11,13 @@ from quorate.advice import advise
 from quorate.engine.operation import Hold, HoldResolution, find_resolution_refusal
 from quorate.engine.plan import HoldChoice
 from quorate.errors import BadInput, Failed, Refusal, StillRunning
+from quorate.runbook_table import get_abilities
 from quorate.text.control_characters import show_invisible
 from worker.service.server_query import ignore, open_operations
 from worker.state.regression_records import RegressionRecords
 
 if TYPE_CHECKING:
-    from quorate.engine.runbook import RunbookResult
+    from quorate.runbook import RunbookResult
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient
 
@@ -37,7 +38,7 @@ class OperationControl:
         run, operation = self.run, self.run.operation
         hold = (await self.client.read_status(run)).hold
         if hold is None or not run.is_open:
-            if choice == "rollback" and run.kind == "restore" and not run.is_open:
+            if choice == "rollback" and get_abilities(run.kind).restores_cluster and not run.is_open:
                 raise Refusal(
                     f"{operation} has ended, and clients may have written since; to return to the previous data, "
                     "restore what it has kept",

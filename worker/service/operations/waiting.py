@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from quorate.errors import Busy, Held, StillRunning
+from quorate.runbook_table import get_abilities
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.operations.open_operation import (
     advise_hold_choices,
@@ -18,7 +19,7 @@ from worker.service.operations.open_operation import (
 from worker.service.server_query import ignore, open_operations
 
 if TYPE_CHECKING:
-    from quorate.engine.runbook import RunbookResult
+    from quorate.runbook import RunbookResult
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 
@@ -50,14 +51,14 @@ async def start_after_own_backup(client: OperationsClient, kind: str, request: A
         try:
             return await client.start_operation(kind, request)
         except Busy:
-            from quorate.engine.operation_lock import get_lock  # these would delay every start
+            from quorate.runbook_table import get_lock  # these would delay every start
             from quorate.schedule.due_runs import FOLLOWER_ACTOR, SCHEDULE_ACTOR
 
             holder = await client.read_latest_run(client.names.workflow(request.cluster, get_lock(kind)))
             if (
                 not holder
                 or holder.actor not in {FOLLOWER_ACTOR, SCHEDULE_ACTOR}
-                or {kind, holder.kind} != {"backup"}
+                or not (holder.kind == kind and get_abilities(kind).stores_backup)
                 or time.monotonic() > deadline
             ):
                 raise

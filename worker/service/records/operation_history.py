@@ -19,11 +19,12 @@ from quorate.audit import find_broken_records, is_chain_sealed
 from quorate.drill.coverage import DrillCoverage, DrillRun, list_drill_coverage, select_drill_runs
 from quorate.drill.outage import measure_drill_outage
 from quorate.engine.record_layout import OUTCOME_KEY
-from quorate.engine.recovery_times import DrillVerdict, ProbeResult, RecoveryTimes
-from quorate.engine.runbook import Outcome
+from quorate.engine.recovery_times import ProbeResult, RecoveryTimes
 from quorate.errors import QuorateError
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metrics import MetricSample, RunOutcome, list_outcomes
+from quorate.runbook import DrillVerdict, Outcome
+from quorate.runbook_table import get_abilities
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster
 from worker.state.record_names import RecordNames
 from worker.state.removed_records import RunCounts, add_removed_counts
@@ -153,7 +154,7 @@ def read_finished_operation(directory: Path, files: Mapping[str, os.stat_result]
 
 def read_recovery_s(record: OperationRecord, runs: Sequence[RunOutcome]) -> float | None:
     """Return the recovery time as the report has it. That of a restore comes from its audit trail."""
-    if not any(run.kind == "restore" for run in runs):
+    if not any(get_abilities(run.kind).restores_cluster for run in runs):
         return runs[0].rto_s if runs else None
     from quorate.report.objectives import build_compared_operation  # few records need the code of reports
 
@@ -165,7 +166,7 @@ def read_recovery_s(record: OperationRecord, runs: Sequence[RunOutcome]) -> floa
 
 def build_runs(record: OperationRecord, cluster: str, end_times: dict[str, float]) -> Iterator[RunOutcome]:
     kind = record.operation.rpartition("-")[0]
-    if kind != "drill" and kind not in list_outcomes():  # a list of drills need not load every runbook
+    if kind not in list_outcomes():
         return
     for name in record.files:
         if OUTCOME_KEY.search(f"/{name}") and (outcome := record.parse_json_file(name)):

@@ -12,6 +12,7 @@ from quorate.backup.catalogue import BackupIndex
 from quorate.errors import BadInput, Busy, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore
+from quorate.runbook_table import get_operation_kind
 from quorate.ssh_signatures import format_fingerprint
 from quorate.text.control_characters import show_on_one_line
 from worker.inventory_file import Settings
@@ -19,7 +20,6 @@ from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.wiring import Wiring
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.records.reports import build_sealed_report
-from worker.service.records.results import get_operation_kind
 
 ARCHIVE_REPORTS_MAX = 500
 ARCHIVE_BYTES_MAX = 32 << 20

@@ -17,6 +17,7 @@ from quorate.report.document import ComparedOperation
 from quorate.report.input import ReportInput, SnapshotProvenance, name_one_operation
 from quorate.report.objectives import build_compared_operation
 from quorate.report.trends import PREVIOUS_MAX, TREND_KINDS
+from quorate.runbook_table import get_operation_abilities
 from quorate.runbooks.drill import DataLoss
 from quorate.ssh_signatures import format_fingerprint, parse_signature
 from worker.runtime.wiring import Wiring
@@ -24,8 +25,6 @@ from worker.service.records.record_lookup import read_local_record
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
 from worker.state.record_names import list_record_names
 
-# Only the audit trail of a restore is read for one row: it shows the first write.
-KINDS_WITH_LOSS = ("restore",)
 LOSS_CAPTION = "from the first lost write until the cluster stopped taking writes"
 
 
@@ -36,7 +35,7 @@ def collect_report_input(wiring: Wiring, record: OperationRecord, peers: Collect
     """
     plan, cluster = read_plan(record), get_record_cluster(record)
     settings = wiring.settings.inventory.clusters.get(cluster)
-    is_recovery = record.operation.rpartition("-")[0] in {"restore", "drill"}  # only its record can judge it
+    is_recovery = get_operation_abilities(record.operation).recovers_cluster  # only its record can judge it
     objectives = settings.objectives if settings and not is_recovery else None
     recorded = (record.outcome or {}).get("objectives")
     rto_s, rpo_s = recorded or ((objectives.rto, objectives.rpo) if objectives else (None, None))
@@ -133,7 +132,7 @@ def check_manifest_signature(wiring: Wiring, cluster: str, manifest: Manifest) -
 
 def estimate_losses(wiring: Wiring, record: OperationRecord, plan: Plan | None, cluster: str) -> tuple[DataLoss, str]:
     """Return the loss of an operation, and how it was measured."""
-    if record.operation.rpartition("-")[0] != "restore":
+    if not get_operation_abilities(record.operation).restores_cluster:
         return (
             DataLoss(),
             f"not measured: {name_one_operation(record.operation.rpartition('-')[0])} loses no writes",
@@ -202,7 +201,8 @@ def build_trend_row(wiring: Wiring, directory: Path, cluster: str) -> ComparedOp
     """Build a row of the trend; None for another cluster, or if the record cannot be read."""
     if read_operation_cluster(directory) != cluster:
         return None
-    has_loss = directory.name.rpartition("-")[0] in KINDS_WITH_LOSS
+    # Only the audit trail of a restore is read for one row: it shows the first write.
+    has_loss = get_operation_abilities(directory.name).restores_cluster
     record = read_whole_record(directory) if has_loss else read_record_outcome(directory)
     if record.outcome is None:
         return None

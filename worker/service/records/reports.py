@@ -14,6 +14,7 @@ from quorate.report.builder import build_report
 from quorate.report.document import Report
 from quorate.report.seal import SealedReport, open_sealed_report, seal_report
 from quorate.report.trends import OperationTrend, build_trends
+from quorate.runbook_table import get_abilities
 from quorate.ssh_signatures import format_fingerprint, parse_public_key
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.runtime.wiring import Wiring, build_signatures
@@ -112,5 +113,7 @@ def read_cluster_trends(wiring: Wiring, cluster: str) -> ClusterTrends:
     settings.get_cluster(cluster)
     trends = tuple(build_trends(list_trend_rows(wiring, cluster)))
     counts = read_removed_counts(settings.state).items()
-    expired = sum(count for (owner, kind, _), count in counts if (owner, kind) == (cluster, "backup"))
+    expired = sum(
+        count for (owner, kind, _), count in counts if owner == cluster and get_abilities(kind).stores_backup
+    )
     return ClusterTrends(cluster, settings.operations, trends, expired)

@@ -4,11 +4,11 @@ from typing import TYPE_CHECKING, Any, TypeGuard
 
 from quorate.advice import Advice, advise, decode_advice
 from quorate.errors import BadInput, Failed, NotApproved, QuorateError, list_error_kinds
-from quorate.runbooks import get_exit_code
+from quorate.runbook_table import get_exit_code, get_operation_abilities, get_operation_kind
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult
-    from quorate.engine.runbook import RunbookResult
+    from quorate.runbook import RunbookResult
 
 # Each of these fields is in the result of one kind of workflow; `steps` is in those of all that change nodes.
 RESULT_FIELDS = frozenset(
@@ -16,12 +16,8 @@ RESULT_FIELDS = frozenset(
 )
 
 
-def get_operation_kind(operation: str) -> str:
-    return operation.rpartition("-")[0]
-
-
 def is_restore(operation: str) -> bool:
-    return get_operation_kind(operation) == "restore"
+    return get_operation_abilities(operation).restores_cluster
 
 
 def is_operation_result(result: RunbookResult) -> TypeGuard[OperationResult]:

@@ -8,6 +8,7 @@ from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.diagnosis.advisor import get_command_name
 from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.errors import BadInput
+from quorate.runbook_table import get_abilities
 from worker.inventory_file import find_inventory_path
 from worker.key_checks import advise_chmod, describe_readable_key
 from worker.service.health.next_command import advise_next
@@ -90,7 +91,8 @@ def advise_after_init(options: InitOptions, result: InitResult, overview: Overvi
     if result.is_empty and not result.is_incident:
         return advise_own_file(options.cluster.value)
     advice = advise_next(overview) if overview else NO_ADVICE
-    if overview and get_command_name(advice) == "backup" and overview.cluster_findings[0].id == "no-backup":
+    advises_backup = get_abilities(get_command_name(advice)).stores_backup
+    if overview and advises_backup and overview.cluster_findings[0].id == "no-backup":
         return advise("reload", comment="the daemon then takes the first backup")
     return advice or advise("doctor")
 
