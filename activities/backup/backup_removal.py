@@ -7,11 +7,9 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from temporalio import activity
-
 from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from quorate.advice import advise
 from quorate.backup.catalogue import (
     MANIFEST_FILE,
@@ -27,7 +25,6 @@ from quorate.backup.marks import Mark, MarkKind, list_mark_names, write_mark
 from quorate.backup.retention import RetentionContext, RetentionDecision
 from quorate.backup.signed_retention import decide_signed_retention
 from quorate.continuous.log_retention import find_backups_for_moments
-from quorate.converge import Heartbeat
 from quorate.engine.operation_records import find_published_snapshots, find_used_snapshots
 from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
 from quorate.ports import ObjectStore
@@ -55,20 +52,39 @@ class PruneActivities:
     services: Services
     operations: Path
 
-    @activity.defn(name="snapshots.judge", no_thread_cancel_exception=True)
-    def judge(self, task: PruneStepInput) -> PruneDecision:
+    @define_step("snapshots.judge", has_receipt=False)
+    def judge(self, step: StepContext[PruneStepInput]) -> PruneDecision:
         """Decide which backups to remove; change nothing."""
-        store = self.services.stores.at(task.request.store, build_ticket(task))
-        return build_prune_decision(task.request, *self.look(store, task.request))
+        store = self.services.stores.at(step.task.request.store, step.ticket)
+        return build_prune_decision(step.task.request, *self.look(store, step.task.request))
 
-    @activity.defn(name="snapshots.prune", no_thread_cancel_exception=True)
-    def prune(self, task: PruneStepInput) -> PruneResult:
+    @define_step("snapshots.prune", has_receipt=False)
+    def prune(self, step: StepContext[PruneStepInput]) -> PruneResult:
         """Decide again, then remove.
 
         A backup that has become the newest, protected or used stays. A retry continues.
         """
-        ticket = build_ticket(task)
-        return self.remove_chosen(task, ticket, self.services.tick)
+        task = step.task
+        store = self.services.stores.at(task.request.store, step.ticket)
+        rows, others, _ = self.look(store, task.request)
+        may_go = {row.manifest.directory for row in rows if not row.stays}
+        may_go |= {each.directory for each in others if not each.stays}
+        removed: list[str] = []
+        stay: list[str] = []
+        notes: list[str] = []
+        for directory in (*task.judgement.goes, *task.judgement.strays):
+            step.tick(f"removing {directory}")
+            keys = list_keys(store, directory)
+            if not keys:
+                removed.append(directory)  # an earlier attempt has removed it
+            elif directory not in may_go:
+                stay.append(f"{directory} was not removed after all: it is needed again")
+            elif why := self._in_use(store, task.request.cluster, directory) or find_lock(store, keys):
+                stay.append(why)
+            else:
+                notes += self._remove(store, directory, keys, step.ticket)
+                removed.append(directory)
+        return build_prune_result(task, tuple(removed), tuple(stay), tuple(notes))
 
     def look(
         self, store: ObjectStore, request: PruneRequest
@@ -92,28 +108,6 @@ class PruneActivities:
         times = list_stray_times(index, now, attended=request.shown is not None)
         known = find_published_snapshots(store, request.cluster, min(times) - DAY_S, max(times)) if times else {}
         return rows, find_stray_directories(index, known, hidden, now, attended=request.shown is not None), hidden
-
-    def remove_chosen(self, task: PruneStepInput, ticket: Ticket, tick: Heartbeat) -> PruneResult:
-        store = self.services.stores.at(task.request.store, ticket)
-        rows, others, _ = self.look(store, task.request)
-        may_go = {row.manifest.directory for row in rows if not row.stays}
-        may_go |= {each.directory for each in others if not each.stays}
-        removed: list[str] = []
-        stay: list[str] = []
-        notes: list[str] = []
-        for directory in (*task.judgement.goes, *task.judgement.strays):
-            tick(f"removing {directory}")
-            keys = list_keys(store, directory)
-            if not keys:
-                removed.append(directory)  # an earlier attempt has removed it
-            elif directory not in may_go:
-                stay.append(f"{directory} was not removed after all: it is needed again")
-            elif why := self._in_use(store, task.request.cluster, directory) or find_lock(store, keys):
-                stay.append(why)
-            else:
-                notes += self._remove(store, directory, keys, ticket)
-                removed.append(directory)
-        return build_prune_result(task, tuple(removed), tuple(stay), tuple(notes))
 
     def _find_backups_for_moments(
         self, store: ObjectStore, request: PruneRequest, sound: tuple[Manifest, ...]

@@ -5,13 +5,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from temporalio import activity
-
 from activities.backup.log_proof import LogProver
 from activities.cluster.bundle_reader import bundle_defect
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from activities.streams.snapshot_reader import verify_snapshot
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, read_small_object
@@ -24,7 +22,6 @@ from quorate.backup.marks import (
     read_stored_marks,
     write_mark,
 )
-from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, QuorateError
 from quorate.ports import ObjectStore
 from quorate.remote.command import Ticket
@@ -55,16 +52,48 @@ class VerifyActivities:
     read_accepted: Callable[[str], dict[str, str] | None] = lambda _cluster: None
     keep_accepted: Callable[[str, dict[str, str]], None] = lambda _cluster, _accepted: None
 
-    @activity.defn(name="snapshots.due", no_thread_cancel_exception=True)
-    def due(self, task: VerifyStepInput) -> DueVerifications:
-        store = self.services.stores.at(task.request.store, build_ticket(task))
-        return self._due(store, task.request)
+    @define_step("snapshots.due", has_receipt=False)
+    def due(self, step: StepContext[VerifyStepInput]) -> DueVerifications:
+        request = step.task.request
+        store = self.services.stores.at(request.store, step.ticket)
+        index = self.services.read_backup_index(store, request.store, request.cluster)
+        doubted = self._find_untrusted(index.manifests, request)
+        return find_due_verifications(index, request.verify_within_s, doubted, self._read_clock())
 
-    @activity.defn(name="snapshots.verify", no_thread_cancel_exception=True)
-    def verify(self, task: VerifyStepInput) -> VerifyResult:
+    @define_step("snapshots.verify", has_receipt=False)
+    def verify(self, step: StepContext[VerifyStepInput]) -> VerifyResult:
         """Verify all chosen backups, then prove the change log. A snapshot with a recent mark is not fetched."""
-        ticket = build_ticket(task)
-        return self._verify(task, ticket, self.services.tick)
+        task, request = step.task, step.task.request
+        store = self.services.stores.at(request.store, step.ticket)
+        index = self.services.read_backup_index(store, request.store, request.cluster)
+        manifests = {each.id: each for each in index.manifests}
+        sound: list[Manifest] = []
+        broken: dict[str, str] = {}
+        unread: dict[str, str] = {}
+        bundles: dict[str, str] = {}
+        for id_ in task.due.snapshots:
+            if (manifest := manifests.get(id_)) is None:
+                continue  # removed by retention meanwhile
+            step.tick(f"verifying {id_}")
+            try:
+                is_due = is_snapshot_due(index, manifest, request.verify_within_s, self._read_clock())
+                check = self.verify_backup if is_due else self._verify_bundle
+                if defect := check(store, manifest, index.standing(manifest), request.identities, step.ticket):
+                    bundles[id_] = defect
+                else:
+                    sound.append(manifest)
+            except Corrupt as error:
+                broken[id_] = str(error)
+            except QuorateError as error:
+                unread[id_] = str(error)
+        if task.due.snapshots:  # they have new marks
+            index = self.services.read_backup_index(store, request.store, request.cluster)
+        good = get_newest_counting_id(index, self._find_untrusted(index.manifests, request))
+        if good in manifests and index.standing(manifests[good]).archived:
+            unread[good] = "the store has moved it to an archive"
+        proofs = self._prove_log(step) if request.proves_log else LogProofs()
+        damage = (*list_backup_damage(index, broken, bundles, good), *proofs.damage)
+        return self._add_damage(build_verify_result(task, sound, broken, unread, good, proofs), damage, request)
 
     def verify_backup(
         self, store: ObjectStore, manifest: Manifest, marks: MarkState, identities: tuple[str, ...], ticket: Ticket
@@ -104,48 +133,11 @@ class VerifyActivities:
                 self._mark(store, manifest, MarkKind.QUARANTINED, ticket, str(error))
             raise
 
-    def _due(self, store: ObjectStore, request: VerifyRequest) -> DueVerifications:
-        index = self.services.read_backup_index(store, request.store, request.cluster)
-        doubted = self._find_untrusted(index.manifests, request)
-        return find_due_verifications(index, request.verify_within_s, doubted, self._read_clock())
-
-    def _verify(self, task: VerifyStepInput, ticket: Ticket, tick: Heartbeat) -> VerifyResult:
-        request = task.request
-        store = self.services.stores.at(request.store, ticket)
-        index = self.services.read_backup_index(store, request.store, request.cluster)
-        manifests = {each.id: each for each in index.manifests}
-        sound: list[Manifest] = []
-        broken: dict[str, str] = {}
-        unread: dict[str, str] = {}
-        bundles: dict[str, str] = {}
-        for id_ in task.due.snapshots:
-            if (manifest := manifests.get(id_)) is None:
-                continue  # removed by retention meanwhile
-            tick(f"verifying {id_}")
-            try:
-                is_due = is_snapshot_due(index, manifest, request.verify_within_s, self._read_clock())
-                check = self.verify_backup if is_due else self._verify_bundle
-                if defect := check(store, manifest, index.standing(manifest), request.identities, ticket):
-                    bundles[id_] = defect
-                else:
-                    sound.append(manifest)
-            except Corrupt as error:
-                broken[id_] = str(error)
-            except QuorateError as error:
-                unread[id_] = str(error)
-        if task.due.snapshots:  # they have new marks
-            index = self.services.read_backup_index(store, request.store, request.cluster)
-        good = get_newest_counting_id(index, self._find_untrusted(index.manifests, request))
-        if good in manifests and index.standing(manifests[good]).archived:
-            unread[good] = "the store has moved it to an archive"
-        proofs = self._prove_log(request, ticket, tick) if request.proves_log else LogProofs()
-        damage = (*list_backup_damage(index, broken, bundles, good), *proofs.damage)
-        return self._add_damage(build_verify_result(task, sound, broken, unread, good, proofs), damage, request)
-
-    def _prove_log(self, request: VerifyRequest, ticket: Ticket, tick: Heartbeat) -> LogProofs:
-        log = open_change_log(self.services, request.store, request.cluster, request.identities, ticket)
-        include_proved = not request.verify_within_s and ticket.attempt == 1
-        return LogProver(self.services, log, tick).prove_due_parts(include_proved=include_proved)
+    def _prove_log(self, step: StepContext[VerifyStepInput]) -> LogProofs:
+        request = step.task.request
+        log = open_change_log(self.services, request.store, request.cluster, request.identities, step.ticket)
+        include_proved = not request.verify_within_s and step.ticket.attempt == 1
+        return LogProver(self.services, log, step.tick).prove_due_parts(include_proved=include_proved)
 
     def _add_damage(self, result: VerifyResult, damage: tuple[Damage, ...], request: VerifyRequest) -> VerifyResult:
         if accepted := accept_damage(request, damage):

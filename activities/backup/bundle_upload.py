@@ -4,13 +4,12 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from temporalio import activity
-
 from activities.attempt import AttemptThreads
 from activities.cluster.bundle_reader import hash_bundle
 from activities.cluster.queries import try_asking
+from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from activities.streams.checksums import StreamChecksum
 from activities.streams.compression import compress_zstd
 from activities.streams.encryption import encrypt_stream
@@ -19,7 +18,6 @@ from quorate.backup.bundle import NODE_BYTES_MAX, NodeBundle, StoredBundle
 from quorate.backup.bundle_script import build_bundle_script
 from quorate.backup.catalogue import join_key
 from quorate.backup.request import BundleRequest
-from quorate.converge import Heartbeat
 from quorate.errors import Corrupt, NoAnswer, QuorateError, Unreachable
 from quorate.link import STEP_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState
@@ -43,28 +41,25 @@ BUNDLE_OFF_HINT = "if Quorate has no access to the nodes, set backup.bundle: off
 class BundleActivities:
     services: Services
 
-    @activity.defn(name="snapshots.bundle", no_thread_cancel_exception=True)
-    def bundle(self, task: BackupStepInput) -> StoredBundle:
+    @define_step("snapshots.bundle", has_receipt=False)
+    def bundle(self, step: StepContext[BackupStepInput]) -> StoredBundle:
         """Upload the bundle. A missing file is a finding, because the snapshot is useful without it."""
-        ticket = build_ticket(task)
-        return self._bundle(task, ticket, self.services.tick)
-
-    def _bundle(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> StoredBundle:
-        tick("reading the nodes")
+        step.tick("reading the nodes")
         try:
-            nodes, silent = self._nodes(task, ticket)
+            nodes, silent = self._nodes(step)
             if not nodes:
                 return StoredBundle(findings=(f"no bundle was stored: {'; '.join(silent)}; {BUNDLE_OFF_HINT}",))
-            tick("storing the bundle")
-            stored = self._store_bundle(task, ticket, nodes, tick)
+            step.tick("storing the bundle")
+            stored = self._store_bundle(step, nodes)
         except QuorateError as error:
             return StoredBundle(findings=(f"no bundle was stored: {error}",))
         found = tuple(f"the bundle has no files of {each}" for each in silent)
-        found += (bundle.UNLISTED_API_SERVERS,) if get_bundle_request(task).has_unlisted_api_servers else ()
+        found += (bundle.UNLISTED_API_SERVERS,) if get_bundle_request(step.task).has_unlisted_api_servers else ()
         return replace(stored, findings=(*found, *(why for each in nodes for why in each.findings)))
 
-    def _nodes(self, task: BackupStepInput, ticket: Ticket) -> tuple[tuple[NodeBundle, ...], tuple[str, ...]]:
+    def _nodes(self, step: StepContext[BackupStepInput]) -> tuple[tuple[NodeBundle, ...], tuple[str, ...]]:
         """Return the files of nodes that answered, and the errors of the others."""
+        task = step.task
         wanted = get_bundle_request(task)
         if wanted.has_default_ca_keys and task.streamed:
             wanted = replace(wanted, ca_keys=task.streamed.allows_ca_keys)
@@ -72,7 +67,7 @@ class BundleActivities:
         api_requests = {each.node.name: wanted.narrow_to_api_server(each.process) for each in wanted.api_machines}
 
         def read_node(node: Node) -> NodeBundle:
-            return NodeFileReader(self.services, api_requests.get(node.name, wanted), ticket).of(node)
+            return NodeFileReader(self.services, api_requests.get(node.name, wanted), step.ticket).of(node)
 
         with AttemptThreads(NODES_AT_ONCE, "bundle") as pool:
             answers = tuple(pool.map(partial(try_asking, read_node), nodes))
@@ -85,17 +80,17 @@ class BundleActivities:
             ),
         )
 
-    def _store_bundle(
-        self, task: BackupStepInput, ticket: Ticket, nodes: tuple[NodeBundle, ...], tick: Heartbeat
-    ) -> StoredBundle:
+    def _store_bundle(self, step: StepContext[BackupStepInput], nodes: tuple[NodeBundle, ...]) -> StoredBundle:
         """Store the bundle. Every attempt has its own key, so that objects of a failed attempt have no effect."""
+        task = step.task
         assert task.streamed, "bundled before it was streamed"
         recipients = task.request.recipients
-        number = f"-{ticket.attempt}" if ticket.attempt > 1 else ""
+        number = f"-{step.ticket.attempt}" if step.ticket.attempt > 1 else ""
         key = join_key(task.streamed.directory, f"bundle{number}.tar.zst{'.age' if recipients else ''}")
-        store, sent, packed = self.services.stores.at(task.request.store, ticket), StreamChecksum(), StreamChecksum()
+        store = self.services.stores.at(task.request.store, step.ticket)
+        sent, packed = StreamChecksum(), StreamChecksum()
         chunks = compress_zstd(sent.of(bundle.write_bundle_tar(get_bundle_request(task).inventory, nodes)))
-        store.put(key, packed.of(encrypt_stream(self.services.cipher, chunks, recipients)), tick)
+        store.put(key, packed.of(encrypt_stream(self.services.cipher, chunks, recipients)), step.tick)
         laid = hash_bundle(store, self.services.cipher, key, recipients, task.request.identities)
         if laid[0] != packed.sha256 or laid[1] not in {sent.sha256, ""}:
             raise Corrupt(f"the store returned other data than was written to {key}")
@@ -124,10 +119,10 @@ class NodeFileReader:
 
     def of(self, node: Node) -> NodeBundle:
         limit_s = self.services.links.get_link(node.host).extend_wait(NODE_S, STEP_ROUND_TRIPS)
-        limit = self.services.clock.monotonic() + limit_s
+        deadline = start_deadline(self.services.clock, limit_s)
 
         def printed(command: Command) -> bytes:
-            if self.services.clock.monotonic() > limit:
+            if deadline.is_over:
                 raise Unreachable(f"it took longer than {limit_s:.0f} s")
             return self.services.hosts.read_output(node, command, self.ticket, 4 * NODE_BYTES_MAX)
 

@@ -8,6 +8,7 @@ from activities.backup.program_upload import ProgramUpload, ReadProgram, abandon
 from activities.cluster.queries import ask_all
 from activities.engine.audited import AuditedHosts
 from activities.engine.services import Services
+from activities.engine.step_context import StepContext
 from quorate.backup.image_programs import (
     RECORD_SUFFIX,
     ImageProgram,
@@ -20,7 +21,6 @@ from quorate.backup.image_programs import (
     read_program_records,
 )
 from quorate.backup.pod_sources import PodSource
-from quorate.backup.request import BackupRequest
 from quorate.backup.restore_tools import list_object_sizes
 from quorate.converge import Heartbeat
 from quorate.errors import NoAnswer, Refusal
@@ -30,20 +30,20 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.programs.restore_tool import build_image_read_command
 from quorate.ports import ObjectStore, RemoteNodes
 from quorate.remote.command import Ticket
+from quorate.runbooks.backup import BackupStepInput
 
 BACKUP_SURVEY_S = 5.0  # a backup does not wait longer for a node: the next one asks again
 SURVEY_S = 30.0
 
 
-def keep_sandbox_programs(
-    services: Services, request: BackupRequest, ticket: Ticket, tick: Heartbeat
-) -> tuple[str, ...]:
+def keep_sandbox_programs(services: Services, step: StepContext[BackupStepInput]) -> tuple[str, ...]:
     """Store the programs after a backup, so that it can be read when the nodes are gone. A failure is a note."""
+    request = step.task.request
     if not request.images:
         return ()
-    store = services.stores.at(request.store, ticket)
-    upload = ImageProgramUpload(services, store, request.cluster, request.images, ticket)
-    return upload_unless_stalled("a program for the sandbox", upload.store_missing, services, tick)
+    store = services.stores.at(request.store, step.ticket)
+    upload = ImageProgramUpload(services, store, request.cluster, request.images, step.ticket)
+    return upload_unless_stalled("a program for the sandbox", upload.store_missing, services, step.tick)
 
 
 @dataclass(frozen=True)

@@ -10,10 +10,10 @@ from functools import cached_property
 
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
+from activities.engine.step_context import StepContext
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BackupRequest
 from quorate.cluster.agreement import list_started_voters
-from quorate.converge import Heartbeat
 from quorate.errors import Failed, NoAnswer, QuorateError
 from quorate.etcd.hash_comparison import (
     DIFFERS_TEXT,
@@ -29,7 +29,6 @@ from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdTarget, HashKV
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.data.data_directory import build_cache_warm_up
-from quorate.remote.command import Ticket
 from quorate.runbooks.backup import BackupSource, BackupStepInput, StreamedSnapshot
 
 COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
@@ -50,11 +49,9 @@ def start_cache_warm_up(services: Services, request: BackupRequest, source: Back
 @dataclass(frozen=True)
 class MemberComparison:
     services: Services
-    task: BackupStepInput
+    step: StepContext[BackupStepInput]
     source: BackupSource
     snapshot: StreamedSnapshot
-    ticket: Ticket
-    tick: Heartbeat
 
     def compare_members(self) -> MemberAgreement:
         """Compare the members that the choice names. A failure is a note, and prevents no backup."""
@@ -67,11 +64,11 @@ class MemberComparison:
 
     @property
     def _is_comparison_wanted(self) -> bool:
-        request = self.task.request
+        request = self.step.task.request
         return request.compares_remembered or self.snapshot.size_bytes <= request.compare_bytes
 
     def _compare_answering(self) -> MemberAgreement:
-        request, size_bytes = self.task.request, self.snapshot.size_bytes
+        request, size_bytes = self.step.task.request, self.snapshot.size_bytes
         if not self.source.others:
             return MemberAgreement()
         if size_bytes <= request.compare_bytes:
@@ -90,12 +87,12 @@ class MemberComparison:
         # For the revision of its last compaction, a member answers the hash from before that compaction.
         names = (source,) * (mine.revision == mine.compact_revision) + self.source.others
         limit_s = self.services.links.extend_wait(COMPARE_S, SURVEY_ROUND_TRIPS)
-        limit = self.services.clock.monotonic() + limit_s
+        deadline = self.step.start_deadline(limit_s)
         for name in names:
-            self.tick(f"comparing {name}")
+            self.step.tick(f"comparing {name}")
             hashes[name] = (
                 NoAnswer(f"the time limit of {limit_s:.0f} s was reached")
-                if self.services.clock.monotonic() > limit
+                if deadline.is_over
                 else try_asking(self._scan, name, mine.revision)
             )
         return compare_with_first(hashes)
@@ -112,14 +109,14 @@ class MemberComparison:
         return compare_with_first(hashes)
 
     def _recall_hash(self, name: str, revision: int) -> HashKV | NoAnswer:
-        with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
+        with self.services.etcds.at(self._get_target(name), self.step.ticket) as etcd:
             return etcd.recall_hash(revision) or NoAnswer(f"it remembers no hash of revision {revision}")
 
     def _confirm_hash(self, name: str, found: HashKV | NoAnswer) -> HashKV | NoAnswer:
         """Drop a hash that may be wrong. A member that remembers the compaction before it has not restarted since."""
         if isinstance(found, NoAnswer):
             return found
-        with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
+        with self.services.etcds.at(self._get_target(name), self.step.ticket) as etcd:
             version = etcd.look().version
             if not may_remember_wrong_hash(version) or etcd.recall_hash(found.compact_revision):
                 return found
@@ -131,7 +128,7 @@ class MemberComparison:
             return 0
         key, noted = KUBERNETES_KEY.encode(), b""
         try:
-            with self.services.etcds.at(self.source.target, self.ticket) as etcd:
+            with self.services.etcds.at(self.source.target, self.step.ticket) as etcd:
                 noted = record.value if (record := etcd.read_records((key,), last).get(key)) else b""
         except QuorateError as error:
             if isinstance(error, Failed) and error.compacted:  # once more since the snapshot
@@ -148,7 +145,7 @@ class MemberComparison:
 
     @cached_property
     def _earlier_backups(self) -> tuple[Manifest, ...]:
-        request = self.task.request
+        request = self.step.task.request
         with suppress(QuorateError):
             store = self.services.stores.stores.at(request.store)
             index = self.services.read_backup_index(store, request.store, request.cluster)
@@ -156,8 +153,8 @@ class MemberComparison:
         return ()
 
     def _scan(self, name: str, revision: int) -> HashKV:
-        with self.services.etcds.at(self._get_target(name), self.ticket) as etcd:
+        with self.services.etcds.at(self._get_target(name), self.step.ticket) as etcd:
             return etcd.hash_kv(revision)
 
     def _get_target(self, name: str) -> EtcdTarget:
-        return next(each for each in self.task.request.targets if each.name == name)
+        return next(each for each in self.step.task.request.targets if each.name == name)

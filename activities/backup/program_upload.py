@@ -8,6 +8,7 @@ from typing import Any
 
 from activities.attempt import AttemptThreads
 from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
+from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
 from activities.streams.checksums import StreamChecksum, drain_stream
 from activities.streams.compression import compress_zstd, decompress_zstd
@@ -28,19 +29,19 @@ def upload_unless_stalled(
 ) -> tuple[str, ...]:
     """Run an upload for as long as it reports something new. Return a note if it fails or stalls."""
     clock, limit_s = services.clock, services.links.extend_wait(STALL_S, SURVEY_ROUND_TRIPS)
-    last_report, deadline, stall = "", clock.monotonic() + limit_s, f"it made no progress for {limit_s:.0f} s"
+    last_report, deadline, stall = "", start_deadline(clock, limit_s), f"it made no progress for {limit_s:.0f} s"
 
     def note_progress(report: str) -> None:
         nonlocal last_report, deadline
-        if clock.monotonic() >= deadline:
+        if deadline.is_over:
             raise Unreachable(stall)
         if report != last_report:
-            last_report, deadline = report, clock.monotonic() + limit_s
+            last_report, deadline = report, start_deadline(clock, limit_s)
 
     pool = AttemptThreads(1, "tool")
     running_upload = pool.submit(upload, note_progress)
     pool.shutdown(wait=False)
-    while not wait([running_upload], POLL_S).done and clock.monotonic() < deadline:
+    while not wait([running_upload], POLL_S).done and not deadline.is_over:
         tick(f"{last_report} of {what}" if last_report else f"storing {what}")
     try:
         running_upload.result(0)

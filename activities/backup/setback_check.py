@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from activities.engine.deadlines import start_deadline
 from quorate.backup.catalogue import BackupIndex, Manifest, Setback, prefer_own_backups
 from quorate.backup.manifest_signature import find_untrusted_backups
 from quorate.backup.signers import TrustedSigners
@@ -47,12 +48,11 @@ class SetbackCheck:
 
         Only it notices other data under a revision that the cluster has reached again.
         """
-        limit = clock.monotonic() + FOLLOWER_WAIT_S
-        while clock.monotonic() < limit and (follower := self.read_follower(cluster)):
+        deadline = start_deadline(clock, FOLLOWER_WAIT_S, tick)
+        while not deadline.is_over and (follower := self.read_follower(cluster)):
             if follower.member or follower.is_stale(clock.time()):
                 return
-            tick("waiting for the change log")
-            clock.sleep(FOLLOWER_POLL_S)
+            deadline.pause("waiting for the change log", FOLLOWER_POLL_S)
 
     def find_unwatched_chain(self, cluster: str, reference: Manifest, now: float) -> str | None:
         """Return None if Quorate has watched the cluster since the reference. Else return the chain that ends there.

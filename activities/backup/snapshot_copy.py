@@ -6,15 +6,14 @@ because each store is verified separately.
 
 from dataclasses import dataclass, replace
 
-from temporalio import activity
-
 from activities.backup.snapshot_read_back import CHUNKS_AHEAD
 from activities.backup.snapshot_upload import lock_objects
 from activities.backup.tool_copy import copy_restore_tools
 from activities.backup.undelivered_backups import note_delivered, note_undelivered
 from activities.backup.upload_cleanup import clean_up_uploads
+from activities.engine.deadlines import ignore_progress
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest, join_key, parse_manifest, read_small_object
@@ -23,7 +22,6 @@ from quorate.errors import AlreadyThere, Corrupt, QuorateError, Unreachable
 from quorate.inventory.backup_policy import Lock
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, UploadRegistry
-from quorate.remote.command import Ticket
 from quorate.runbooks.backup import BackupResult, BackupStepInput
 
 
@@ -32,17 +30,14 @@ class CopyActivities:
     services: Services
     uploads: UploadRegistry
 
-    @activity.defn(name="snapshots.copy", no_thread_cancel_exception=True)
-    def copy(self, task: BackupStepInput) -> BackupResult:
+    @define_step("snapshots.copy", has_receipt=False)
+    def copy(self, step: StepContext[BackupStepInput]) -> BackupResult:
         """Copy to every store. A refusal is a finding, because the backup and the other copies exist."""
-        ticket = build_ticket(task)
-        return self._copy_backup(task, ticket, self.services.tick)
-
-    def _copy_backup(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupResult:
+        task = step.task
         assert task.result, "copied before it was published"
         assert task.streamed, "published before it was streamed"
         request = task.request
-        source = self.services.stores.at(request.store, ticket)
+        source = self.services.stores.at(request.store, step.ticket)
         key = join_key(task.streamed.directory, MANIFEST_FILE)
         try:
             manifest = parse_manifest(read_small_object(source, key), key)
@@ -50,12 +45,12 @@ class CopyActivities:
             findings = [f"it was not copied to {name}: {error}" for name in request.copies]
             return add_findings(task.result, tuple(findings))
         copy = BackupCopy(
-            self.services, self.uploads, manifest, request.lock, has_tools=bool(request.tool), tick=tick
+            self.services, self.uploads, manifest, request.lock, has_tools=bool(request.tool), tick=step.tick
         )
         findings, notes = [], list(task.result.notes)
         for name, settings in request.copies.items():
             try:
-                result = copy.copy_to(source, self.services.stores.at(settings, ticket), name, settings)
+                result = copy.copy_to(source, self.services.stores.at(settings, step.ticket), name, settings)
             except QuorateError as error:
                 note_undelivered(self.services, request, manifest, name, str(error))
                 findings.append(f"it was not copied to {name}: {error}")
@@ -91,7 +86,7 @@ class BackupCopy:
     manifest: Manifest
     lock: Lock | None
     has_tools: bool
-    tick: Heartbeat = lambda _: None
+    tick: Heartbeat = ignore_progress
 
     def copy_to(self, source: ObjectStore, target: ObjectStore, name: str, settings: Store) -> CopyResult:
         """Raise if the target gets no usable backup."""

@@ -4,10 +4,11 @@ A database does not say which cluster it comes from, so the manifest names the p
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImport
 from activities.cluster.snapshot_files import OpenedFile
+from activities.engine.step_context import begin_step
 from activities.engine.step_tracker import StepTracker
 from activities.streams.checksums import StreamChecksum, check_before_last
 from quorate.backup.catalogue import BackupIndex, Manifest
@@ -55,7 +56,8 @@ class SnapshotImport:
             lambda: read_unchanged(opened, origin.file), taken_at, origin.file.revision, origin.is_time_stated
         )
         ticket = Ticket(request.operation, 1, 1, "import", request.actor)
-        return self.snapshots.imported(build_import_input(request, origin), source, ticket, tick, track_step)
+        step = begin_step(services, build_import_input(request, origin), ticket)
+        return self.snapshots.imported(replace(step, tick=tick), source, track_step)
 
 
 def read_unchanged(opened: OpenedFile, file: SnapshotFile) -> Iterator[bytes]:

@@ -10,8 +10,6 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from functools import cache, partial
 
-from temporalio import activity
-
 from activities.attempt import AttemptThreads, show_transfer
 from activities.backup.continuity_check import CONTINUITY_CHECK, ContinuityCheck
 from activities.backup.image_program_upload import keep_sandbox_programs
@@ -28,7 +26,7 @@ from activities.backup.upload_cleanup import clean_up_uploads
 from activities.cluster.link_survey import LinkSurveyor
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from activities.engine.step_tracker import StepTracker, track_nothing
 from activities.engine.store_group import StoreGroup, ask_stores
 from activities.streams.checksums import StreamChecksum, drain_stream
@@ -57,7 +55,6 @@ from quorate.backup.member_choice import choose_backup_member, choose_least_dama
 from quorate.backup.merged_index import merge_indexes
 from quorate.backup.request import BackupRequest
 from quorate.backup.site_loss import lacked_ca_keys
-from quorate.converge import Heartbeat
 from quorate.engine.operation_records import load_lineages
 from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
 from quorate.etcd.hash_comparison import order_hash_requests
@@ -84,7 +81,7 @@ RATE_SAMPLE_S, RATE_SAMPLE_BYTES = 1.0, 4 << 20
 LISTING_S = 1.0
 LOOK_AGAIN_S = 0.5
 SETTLE_S = 10.0  # for an election, or a member that catches up
-ReadBackProof = Callable[[BackupStepInput, Ticket, Heartbeat], ReadBackResult]
+ReadBackProof = Callable[[StepContext[BackupStepInput]], ReadBackResult]
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,37 +106,35 @@ class SnapshotActivities:
     start_guard_threads: Callable[[], Executor] = AttemptThreads
     setbacks: SetbackCheck = field(default_factory=SetbackCheck)
 
-    @activity.defn(name="backup.choose", no_thread_cancel_exception=True)
-    def choose(self, task: BackupStepInput) -> BackupSource:
+    @define_step("backup.choose", has_receipt=False)
+    def choose(self, step: StepContext[BackupStepInput]) -> BackupSource:
         """Choose the source. Retry for a while, because an election or a short lag is no reason to fail."""
-        ticket = build_ticket(task)
-        steps = self._for_attempt(ticket)
+        steps = self._for_attempt(step.ticket)
         if self.link_surveyor:  # the stream is compressed only on a link that is known to need it
-            self.link_surveyor.start_round_trips(task.request.nodes)
-        choice = steps.choose_source(task, ticket, self.services.tick)
+            self.link_surveyor.start_round_trips(step.task.request.nodes)
+        choice = steps.choose_source(step)
         if not choice.alone:
-            self.setbacks.wait_for_follower(task.request.cluster, self.services.clock, self.services.tick)
+            self.setbacks.wait_for_follower(step.task.request.cluster, step.clock, step.tick)
         return choice
 
-    @activity.defn(name="snapshots.stream", no_thread_cancel_exception=True)
-    def stream(self, task: BackupStepInput) -> StreamedSnapshot:
+    @define_step("snapshots.stream", has_receipt=False)
+    def stream(self, step: StepContext[BackupStepInput]) -> StreamedSnapshot:
         """Upload the snapshot. Every attempt has its own key with its time, so that a failed one has no effect.
 
         Nodes and the store are queried while the member sends.
         """
-        ticket, cluster, choice = build_ticket(task), task.request.cluster, get_choice(task)
+        task = step.task
+        cluster, choice = task.request.cluster, get_choice(task)
         asked = NodeFactsReader(self.services).begun(task.request)
 
         signers = self.services.find_signers(cluster)
-        read_earlier = cache(partial(self._read_earlier_backups, task, ticket))
+        read_earlier = cache(partial(self._read_earlier_backups, step))
         if needs_earlier_backups(task.request):
             refuse_first_unencrypted(cluster, read_earlier().index.manifests, signers)
-        put, earlier = run_both(
-            lambda: self._for_attempt(ticket).upload(task, ticket, self.services.tick), read_earlier
-        )
+        put, earlier = run_both(lambda: self._for_attempt(step.ticket).upload(step), read_earlier)
         index, setback = earlier.index, earlier.setback
         try:
-            if not setback and (setback := self._find_unseen_setback(task, ticket, put.key, earlier)):
+            if not setback and (setback := self._find_unseen_setback(step, put.key, earlier)):
                 self.setbacks.keep_note(cluster, earlier.records.build_note(setback, choice.cluster_id))
         except QuorateError:  # that prevents no backup
             put = replace(put, unchecked=(*put.unchecked, CONTINUITY_CHECK))
@@ -150,66 +145,62 @@ class SnapshotActivities:
         before = find_backup_baseline(index, earlier.lineages, choice.cluster_id)
         return replace(put, nodes=nodes, before=before, setback=setback, unchecked=(*put.unchecked, *dating))
 
-    def _read_earlier_backups(self, task: BackupStepInput, ticket: Ticket) -> EarlierBackups:
+    def _read_earlier_backups(self, step: StepContext[BackupStepInput]) -> EarlierBackups:
         """Read all stores, since any may lack the newest. Thousands of manifests stay out of the audit trail."""
+        task = step.task
         services, cluster = self.services, task.request.cluster
         stores, open_store = list_request_stores(task.request), services.stores.stores.at
         indexes, _ = ask_stores(stores, lambda each: services.read_backup_index(open_store(each), each, cluster))
         index = merge_indexes(list(indexes.values()))
         group = StoreGroup(lambda _key: {name: partial(open_store, stores[name]) for name in indexes})
         lineages, signers = load_lineages(group, cluster), services.find_signers(cluster)
-        records = self.setbacks.read_records(cluster, index, lineages, signers, services.clock.time())
-        setback = prove_setback(records, get_choice(task), partial(self._linearizable_revision, task, ticket))
+        records = self.setbacks.read_records(cluster, index, lineages, signers, step.clock.time())
+        setback = prove_setback(records, get_choice(task), partial(self._linearizable_revision, step))
         if setback:  # at once, because the upload may fail
             self.setbacks.keep_note(cluster, records.build_note(setback, get_choice(task).cluster_id))
         return EarlierBackups(indexes, index, lineages, records, setback)
 
     def _find_unseen_setback(
-        self, task: BackupStepInput, ticket: Ticket, key: str, earlier: EarlierBackups
+        self, step: StepContext[BackupStepInput], key: str, earlier: EarlierBackups
     ) -> Setback | None:
         """Compare the records of the stored snapshot, if the cluster may have gone back while nobody watched it."""
-        request, choice, reference = task.request, get_choice(task), earlier.records.reference
+        request, choice, reference = step.task.request, get_choice(step.task), earlier.records.reference
         if not reference or reference.is_imported or reference.cluster_id != choice.cluster_id or choice.alone:
             return None
-        chain = self.setbacks.find_unwatched_chain(request.cluster, reference, self.services.clock.time())
+        chain = self.setbacks.find_unwatched_chain(request.cluster, reference, step.clock.time())
         if chain is None:
             return None
         name = next(name for name, each in earlier.indexes.items() if reference.id in {m.id for m in each.manifests})
-        check = ContinuityCheck(self.services, request, ticket)
+        check = ContinuityCheck(self.services, request, step.ticket)
         return check.find_setback(key, reference, list_request_stores(request)[name], chain)
 
-    @activity.defn(name="snapshots.read_back", no_thread_cancel_exception=True)
-    def read_back(self, task: BackupStepInput) -> ReadBackResult:
+    @define_step("snapshots.read_back", has_receipt=False)
+    def read_back(self, step: StepContext[BackupStepInput]) -> ReadBackResult:
         """Read the snapshot back, and compare it with the bytes that etcd sent. Compare the members meanwhile."""
-        ticket = build_ticket(task)
-        return self._proof(task, ticket, self.services.tick)
+        comparison = MemberComparison(self.services, step, get_choice(step.task), get_streamed(step.task))
+        found, agreement = run_both(lambda: self._read_back(step), comparison.compare_members)
+        return replace(found, measured=SnapshotMeasurements(findings=agreement.findings, notes=agreement.notes))
 
-    @activity.defn(name="snapshots.publish", no_thread_cancel_exception=True)
-    def publish(self, task: BackupStepInput) -> BackupResult:
+    @define_step("snapshots.publish", has_receipt=False)
+    def publish(self, step: StepContext[BackupStepInput]) -> BackupResult:
         """Store the manifest, which makes the backup exist.
 
         An existing one must be equal. Then store the restore tool and the programs for the sandbox.
         """
-        ticket = build_ticket(task)
-        published = self._publish(task, ticket, self.services.tick)
-        toolbox = RestoreToolUpload(self.services)
-
-        def keep_programs(tick: Heartbeat) -> tuple[tuple[str, ...], tuple[str, ...]]:
-            return run_both(
-                lambda: toolbox.keep(task, ticket, tick),
-                lambda: keep_sandbox_programs(self.services, task.request, ticket, tick),
-            )
-
-        tool_notes, program_notes = keep_programs(self.services.tick)
+        task = step.task
+        published = self._publish(step)
+        tool_notes, program_notes = run_both(
+            lambda: RestoreToolUpload(self.services).keep(step), lambda: keep_sandbox_programs(self.services, step)
+        )
         if self.link_surveyor:  # so that the plan of a restore need not wait for it
             self.link_surveyor.renew_rate(task.request.nodes, busy_since=get_streamed(task).started)
         return replace(published, notes=(*published.notes, *tool_notes, *program_notes))
 
-    def taken(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> Manifest:
+    def taken(self, step: StepContext[BackupStepInput]) -> Manifest:
         """Stream, read back and publish in one step, for a member that is already chosen."""
 
         def put() -> StreamedSnapshot:
-            request, services = task.request, self.services
+            request, services = step.task.request, self.services
 
             def read_earlier() -> BackupIndex:
                 store = services.stores.stores.at(request.store)
@@ -217,57 +208,50 @@ class SnapshotActivities:
 
             listing = (threads := AttemptThreads(1)).submit(read_earlier)
             threads.shutdown(wait=False)
-            streamed = self.upload(task, ticket, tick)
+            streamed = self.upload(step)
             is_listed = wait([listing], LISTING_S).done and not listing.exception()  # an outage waits for no store
             index = listing.result() if is_listed else BackupIndex((), {})
             signers = services.find_signers(request.cluster)
             dating = list_time_corrections(index.manifests, streamed.started, 0.0)
             suspects = self.setbacks.read_records(request.cluster, index, (), signers, streamed.started).suspects
             setback = next(
-                (each.setback for each in suspects if each.cluster_id == get_choice(task).cluster_id), None
+                (each.setback for each in suspects if each.cluster_id == get_choice(step.task).cluster_id), None
             )
             return replace(streamed, setback=setback, unchecked=(*streamed.unchecked, *dating))
 
-        return self._store_and_read_back(task, put, self._proof, ticket, tick)
+        return self._store_and_read_back(step, put, self.read_back)
 
     def imported(
-        self,
-        task: BackupStepInput,
-        source: SnapshotToImport,
-        ticket: Ticket,
-        tick: Heartbeat,
-        track_step: StepTracker,
+        self, step: StepContext[BackupStepInput], source: SnapshotToImport, track_step: StepTracker
     ) -> Manifest:
         """Stream, read back and publish a snapshot that another program has saved."""
 
         def put() -> StreamedSnapshot:
-            stored = self._put(task, source.chunks, source.taken, source.revision, ticket, tick)
+            stored = self._put(step, source.chunks, source.taken, source.revision)
             return replace(stored, unchecked=(*stored.unchecked, STATED_TIME)) if source.is_time_stated else stored
 
-        return self._store_and_read_back(task, put, self._read_back, ticket, tick, track_step=track_step)
+        return self._store_and_read_back(step, put, self._read_back, track_step=track_step)
 
     def _store_and_read_back(
         self,
-        task: BackupStepInput,
+        step: StepContext[BackupStepInput],
         put: Callable[[], StreamedSnapshot],
         proof: ReadBackProof,
-        ticket: Ticket,
-        tick: Heartbeat,
         *,
         track_step: StepTracker = track_nothing,
     ) -> Manifest:
-        began = self.services.clock.monotonic()
+        began = step.clock.monotonic()
         with track_step("stream"):
-            task = replace(task, streamed=put())
+            task = replace(step.task, streamed=put())
         with track_step("read-back"):
-            read_back = proof(task, ticket, tick)
-        task = replace(task, duration_s=self.services.clock.monotonic() - began, read_back=read_back)
+            read_back = proof(step.with_task(task))
+        task = replace(task, duration_s=step.clock.monotonic() - began, read_back=read_back)
         stores = self.services.list_stores(task.request.cluster)
         if len(stores) > 1 and next(iter(stores.values())).place == task.request.store.place:
             # Any of them may have taken it. The daemon brings it to the others later.
             task = replace(task, request=replace(task.request, copies=dict(stores)))
         with track_step("publish"):
-            self._publish(task, ticket, tick)
+            self._publish(step.with_task(task))
         return build_manifest(task)
 
     def _for_attempt(self, ticket: Ticket) -> SnapshotActivities:
@@ -277,19 +261,20 @@ class SnapshotActivities:
         etcds = replace(self.services.etcds, etcds=self.patient_etcds)
         return replace(self, services=replace(self.services, etcds=etcds), patient_etcds=None)
 
-    def choose_source(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupSource:
-        choice = self._choose(task, ticket, tick)
-        with self.services.etcds.at(choice.target, ticket) as etcd:
+    def choose_source(self, step: StepContext[BackupStepInput]) -> BackupSource:
+        choice = self._choose(step)
+        with self.services.etcds.at(choice.target, step.ticket) as etcd:
             auth = bool(choice.target.user) if choice.alone else etcd.auth_enabled()  # the query needs a quorum
         return replace(choice, auth=auth)
 
-    def _choose(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupSource:
-        limit = self.services.clock.monotonic() + SETTLE_S
+    def _choose(self, step: StepContext[BackupStepInput]) -> BackupSource:
+        task = step.task
+        deadline = step.start_deadline(SETTLE_S)
         sick = task.request.when_sick == "degraded"
         while True:
             try:
                 answers, disks = run_both(
-                    lambda: (self._linearizable_revision(task, ticket), self._look(task, ticket)),
+                    lambda: (self._linearizable_revision(step), self._look(step)),
                     lambda: read_disks(self.disks, task.request.targets),
                 )
                 revision, seen = answers
@@ -299,68 +284,61 @@ class SnapshotActivities:
             except (Refusal, Unreachable) as error:
                 if isinstance(error, Unreachable) and error.late and self.patient_etcds:
                     raise  # the next attempt waits longer
-                if self.services.clock.monotonic() >= limit and sick:
-                    return self._sick(task, ticket, str(error))
-                if self.services.clock.monotonic() >= limit or (isinstance(error, Unreachable) and not sick):
+                if deadline.is_over and sick:
+                    return self._sick(step, str(error))
+                if deadline.is_over or (isinstance(error, Unreachable) and not sick):
                     raise
-                tick(str(error))
-            self.services.clock.sleep(LOOK_AGAIN_S)
+                deadline.pause(str(error), LOOK_AGAIN_S)
 
-    def _sick(self, task: BackupStepInput, ticket: Ticket, why: str) -> BackupSource:
+    def _sick(self, step: StepContext[BackupStepInput], why: str) -> BackupSource:
         """Choose a member of a broken cluster. Its data may be outdated, but it may be the last copy."""
-        seen = self._look(task, ticket)
-        name = choose_least_damaged_member(seen, task.request.member)
-        made = build_choice(task, name, seen, 0)
+        seen = self._look(step)
+        name = choose_least_damaged_member(seen, step.task.request.member)
+        made = build_choice(step.task, name, seen, 0)
         notes = note_unwatched_disk(read_disks(self.disks, (made.target,)), name)
         findings = (f"taken although {why}", *made.findings)
         return replace(made, alone=True, others=(), findings=findings, notes=notes)
 
-    def _look(self, task: BackupStepInput, ticket: Ticket) -> dict[str, EtcdStatus | NoAnswer]:
-        targets = {each.name: each for each in task.request.targets}
+    def _look(self, step: StepContext[BackupStepInput]) -> dict[str, EtcdStatus | NoAnswer]:
+        targets = {each.name: each for each in step.task.request.targets}
 
         def look(name: str) -> EtcdStatus:
-            with self.services.etcds.at(targets[name], ticket) as etcd:
+            with self.services.etcds.at(targets[name], step.ticket) as etcd:
                 return etcd.look()
 
         return ask_all(targets, look)
 
-    def _linearizable_revision(self, task: BackupStepInput, ticket: Ticket) -> int:
+    def _linearizable_revision(self, step: StepContext[BackupStepInput]) -> int:
         """Return the revision from the first member that can do a linearizable read; Unreachable if none can."""
 
         def read(target: EtcdTarget) -> int:
-            with self.services.etcds.at(target, ticket) as etcd:
+            with self.services.etcds.at(target, step.ticket) as etcd:
                 return etcd.linearizable_revision()
 
         failed = {}
-        for target in task.request.targets:
+        for target in step.task.request.targets:
             if not isinstance(answer := try_asking(read, target), NoAnswer):
                 return answer
             failed[target.name] = answer
-        raise explain_failed_reads(task.request.cluster, failed, self._look(task, ticket))
+        raise explain_failed_reads(step.task.request.cluster, failed, self._look(step))
 
-    def upload(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> StreamedSnapshot:
+    def upload(self, step: StepContext[BackupStepInput]) -> StreamedSnapshot:
         with open_member_stream(
             self.services,
-            task.request,
-            get_choice(task),
-            ticket,
+            step.task.request,
+            get_choice(step.task),
+            step.ticket,
             disks=self.disks,
             start_guard_threads=self.start_guard_threads,
         ) as stream:
-            return self._put(task, stream.chunks, stream.started, stream.floor, ticket, tick)
+            return self._put(step, stream.chunks, stream.started, stream.floor)
 
     def _put(
-        self,
-        task: BackupStepInput,
-        chunks: Callable[[], Iterator[bytes]],
-        started: int,
-        floor: int,
-        ticket: Ticket,
-        tick: Heartbeat,
+        self, step: StepContext[BackupStepInput], chunks: Callable[[], Iterator[bytes]], started: int, floor: int
     ) -> StreamedSnapshot:
         """Check, compress, encrypt and store the stream. A damaged snapshot is never stored completely."""
-        request, choice = task.request, get_choice(task)
-        store = self.services.stores.at(request.store, ticket)
+        request, choice = step.task.request, get_choice(step.task)
+        store = self.services.stores.at(request.store, step.ticket)
         place = request.store.place
         name, sealed = self._choose_encryption(request.recipients)
         where = format_snapshot_directory(
@@ -368,17 +346,19 @@ class SnapshotActivities:
         )
         examination, written = SnapshotExamination(floor), StreamChecksum()
         with (
-            prefetch_chunks(chunks(), CHUNKS_AHEAD, tick) as sent,
-            prefetch_chunks(examination.check_bytes(sent), CHUNKS_AHEAD, tick) as checked,
-            prefetch_chunks(examination.check_pages(checked), CHUNKS_AHEAD, tick) as pieces,
+            prefetch_chunks(chunks(), CHUNKS_AHEAD, step.tick) as sent,
+            prefetch_chunks(examination.check_bytes(sent), CHUNKS_AHEAD, step.tick) as checked,
+            prefetch_chunks(examination.check_pages(checked), CHUNKS_AHEAD, step.tick) as pieces,
         ):
             others = clean_up_uploads(  # while the member begins to send
-                store, place, f"{request.cluster}/{choice.cluster_id}/", self.uploads, self.services.clock.time()
+                store, place, f"{request.cluster}/{choice.cluster_id}/", self.uploads, step.clock.time()
             )
             try:
                 with self.uploads.storing(place, join_key(where, name)):
                     stored = store.put(
-                        join_key(where, name), written.of(sealed(self.copy_compressed(compress_zstd(pieces)))), tick
+                        join_key(where, name),
+                        written.of(sealed(self.copy_compressed(compress_zstd(pieces)))),
+                        step.tick,
                     )
             except AlreadyThere as error:
                 raise Failed(f"{error}: another attempt started in the same second") from error
@@ -411,15 +391,10 @@ class SnapshotActivities:
         drain_stream(self.services.cipher.encrypted((), recipients))
         return ENCRYPTED_SNAPSHOT_FILE, lambda chunks: self.services.cipher.encrypted(chunks, recipients)
 
-    def _proof(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> ReadBackResult:
-        """Read back in one thread, and compare the members in another."""
-        comparison = MemberComparison(self.services, task, get_choice(task), get_streamed(task), ticket, tick)
-        found, agreement = run_both(lambda: self._read_back(task, ticket, tick), comparison.compare_members)
-        return replace(found, measured=SnapshotMeasurements(findings=agreement.findings, notes=agreement.notes))
-
-    def _read_back(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> ReadBackResult:
-        download = self._download(task, self.services.stores.at(task.request.store, ticket))
-        return read_back_snapshot(download, get_streamed(task), task.request, self.services.cipher, tick)
+    def _read_back(self, step: StepContext[BackupStepInput]) -> ReadBackResult:
+        task = step.task
+        download = self._download(task, self.services.stores.at(task.request.store, step.ticket))
+        return read_back_snapshot(download, get_streamed(task), task.request, self.services.cipher, step.tick)
 
     def _download(self, task: BackupStepInput, store: ObjectStore) -> Iterator[bytes]:
         """Read the stored snapshot. If it is large enough to show the rate of the store, note that."""
@@ -429,14 +404,15 @@ class SnapshotActivities:
         if self.link_surveyor and elapsed_s >= RATE_SAMPLE_S and put.stored_bytes >= RATE_SAMPLE_BYTES:
             self.services.links.note_rate((task.request.store.place,), put.stored_bytes / elapsed_s)
 
-    def _publish(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> BackupResult:
+    def _publish(self, step: StepContext[BackupStepInput]) -> BackupResult:
+        task = step.task
         made = sign_manifest(build_manifest(task), self.signing)
-        store = self.services.stores.at(task.request.store, ticket)
+        store = self.services.stores.at(task.request.store, step.ticket)
         key = join_key(get_streamed(task).directory, MANIFEST_FILE)
         for name in task.request.copies:  # first, so that no crash leaves a backup whose copies are forgotten
             note_undelivered(self.services, task.request, made, name)
         try:
-            store.put(key, (made.encode(),), tick)
+            store.put(key, (made.encode(),), step.tick)
         except AlreadyThere:
             if read_small_object(store, key) != made.encode():
                 raise

@@ -14,6 +14,7 @@ from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImpo
 from activities.continuous.change_log import ChangeLog, open_change_log
 from activities.continuous.log_upkeep import LogTidying, UpkeepResult
 from activities.engine.services import Services
+from activities.engine.step_context import begin_step
 from activities.engine.step_tracker import track_nothing
 from activities.streams.snapshot_reader import verify_snapshot
 from quorate.advice import advise
@@ -89,7 +90,8 @@ class StoreRehearsal:
         steps = SnapshotActivities(self.services, self.services.load_key(), NoUploads())
         request = BackupRequest(TICKET.operation, self.sample.cluster, (), self.settings, TICKET.actor)
         source = SnapshotToImport(lambda: iter((snapshot,)), taken_at, SAMPLE_REVISION, is_time_stated=True)
-        return steps.imported(build_import_input(request, ORIGIN), source, TICKET, self.services.tick, track_nothing)
+        step = begin_step(self.services, build_import_input(request, ORIGIN), TICKET)
+        return steps.imported(step, source, track_nothing)
 
     def write_log(self) -> None:
         log, now = self._open_log(), self.services.clock.time()
@@ -125,7 +127,7 @@ class StoreRehearsal:
         steps, rule = PruneActivities(self.services, Path(os.devnull)), Retention(last=1, min_verified=1)
         request = PruneRequest(TICKET.operation, self.sample.cluster, self.settings, TICKET.actor, rule)
         task = PruneStepInput(request, "prune", 1, build_prune_decision(request, *steps.look(self.sample, request)))
-        return bool(steps.remove_chosen(task, TICKET, self.services.tick).removed)
+        return bool(steps.prune(begin_step(self.services, task, TICKET)).removed)
 
     def shorten_log(self) -> bool:
         """Remove a segment as the upkeep of the log does, and tell whether the store allows that."""

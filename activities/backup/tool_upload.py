@@ -5,7 +5,7 @@ delete, which it does not need otherwise.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from activities.backup.program_upload import (
@@ -15,7 +15,9 @@ from activities.backup.program_upload import (
     report_chunks,
     upload_unless_stalled,
 )
+from activities.engine.deadlines import ignore_progress
 from activities.engine.services import Services
+from activities.engine.step_context import StepContext
 from activities.streams.pipeline import run_both
 from quorate.backup.restore_tools import (
     TOOLS_PREFIX,
@@ -48,22 +50,25 @@ def write_tool_manifests(store: ObjectStore, tool: ToolManifest, signed_copy: by
 class RestoreToolUpload:
     services: Services
 
-    def keep(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> tuple[str, ...]:
+    def keep(self, step: StepContext[BackupStepInput]) -> tuple[str, ...]:
         """Store the tool. Return why it is missing after all; a failure does not affect the backup."""
-        if not task.request.tool:
+        if not step.task.request.tool:
             return ()
-        return upload_unless_stalled("the restore tool", partial(self._keep, task, ticket), self.services, tick)
+        return upload_unless_stalled(
+            "the restore tool", lambda tick: self._keep(replace(step, tick=tick)), self.services, step.tick
+        )
 
     def store_fetched_tool(
         self, store: ObjectStore, offer: NodeTool, read: ReadProgram, cluster: str, ticket: Ticket
     ) -> None:
-        upload = ProgramUpload(read, store, drop_progress)
+        upload = ProgramUpload(read, store, ignore_progress)
         sizes = list_object_sizes(store, format_tools_prefix(offer.version))
         self._store(upload, offer, find_undescribed_tool(sizes, offer), cluster, ticket)
 
-    def _keep(self, task: BackupStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+    def _keep(self, step: StepContext[BackupStepInput]) -> None:
+        task = step.task
         assert task.choice, "published before it was chosen"
-        store = self.services.stores.at(task.request.store, ticket)
+        store = self.services.stores.at(task.request.store, step.ticket)
         sizes, _ = run_both(
             partial(list_object_sizes, store, format_tools_prefix(task.choice.version)),
             partial(abandon_dead_uploads, store, f"{TOOLS_PREFIX}/", self.services.clock),
@@ -74,20 +79,21 @@ class RestoreToolUpload:
         for offer in on_nodes:
             node = next(node for node in task.request.nodes if node.name == offer.node)
             read = partial(self.services.hosts.read, node, Command(("cat", "--", offer.path), prints_much=True))
-            upload = ProgramUpload(read, store, tick)
-            self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, ticket)
-        if task.request.programs and not on_nodes and (release_tool := self._try_release(task, signed, ticket, tick)):
+            upload = ProgramUpload(read, store, step.tick)
+            self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, step.ticket)
+        if task.request.programs and not on_nodes and (release_tool := self._try_release(step, signed)):
             offer, read_release = release_tool
-            upload = ProgramUpload(read_release, store, tick)
-            self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, ticket)
+            upload = ProgramUpload(read_release, store, step.tick)
+            self._store(upload, offer, find_undescribed_tool(sizes, offer), task.request.cluster, step.ticket)
 
     def _try_release(
-        self, task: BackupStepInput, signed: list[str], ticket: Ticket, tick: Heartbeat
+        self, step: StepContext[BackupStepInput], signed: list[str]
     ) -> tuple[NodeTool, ReadProgram] | None:
         """Run the tool of `etcd.programs` on the node that has sent the snapshot; None if the store has a tool.
 
         Only that run shows the tool's version, and that it fits the node's architecture.
         """
+        task = step.task
         assert task.choice
         source, version, releases = task.request.programs, task.choice.version, self.services.releases
         node = next(node for node in task.request.nodes if node.name == task.choice.target.name)
@@ -95,7 +101,8 @@ class RestoreToolUpload:
         if find_tool_key(signed, version, architecture):
             return None
         read = partial(releases.read_program, source, releases.find_program(source, RestoreTool("", version).program))
-        output = self.services.hosts.try_program(node, ("version",), report_chunks(read(), "tested", tick), ticket)
+        chunks = report_chunks(read(), "tested", step.tick)
+        output = self.services.hosts.try_program(node, ("version",), chunks, step.ticket)
         return NodeTool(node.name, source, check_release_tool(source, output, version), architecture), read
 
     def _store(self, upload: ProgramUpload, offer: NodeTool, leftover_key: str, cluster: str, ticket: Ticket) -> None:
@@ -111,8 +118,4 @@ class RestoreToolUpload:
             node=offer.node,
             path=offer.path,
         )
-        write_tool_manifests(upload.store, manifest, manifest.sign(self.services.load_key()), drop_progress)
-
-
-def drop_progress(_progress: str) -> None:
-    """Drop the progress, which nobody waits for."""
+        write_tool_manifests(upload.store, manifest, manifest.sign(self.services.load_key()), ignore_progress)

@@ -48,7 +48,8 @@ class NodeCertificateReader:
         places, trusted = list_leaf_places(settings, seen), list_authority_files(settings, seen)
         named = (*trusted, *(each.cert for each in places))
         files = parse_leaf_listing(self._run(build_leaf_listing(named, (), beside=named)))
-        users = list_other_users(settings, seen, self._find_users({*files.pems, *files.reals.values()}))
+        user_listing = self._run(build_user_listing(sorted({*files.pems, *files.reals.values()})))
+        users = list_other_users(settings, seen, parse_file_users(user_listing))
         etcds = self._read_other_etcds(users)
         trusted = tuple(dict.fromkeys((*trusted, *(path for each in etcds for path in list_trusted_files(each)))))
         further = (
@@ -66,9 +67,6 @@ class NodeCertificateReader:
 
     def _run(self, command: Command) -> str:
         return b"".join(self.hosts.read(self.node, command)).decode(errors="replace")
-
-    def _find_users(self, paths: Iterable[str]) -> tuple[FileUser, ...]:
-        return parse_file_users(self._run(build_user_listing(sorted(paths))))
 
     def _find_etcdctl_pair(self, unit: UnitState) -> tuple[LeafPlace, ...]:
         return parse_etcdctl_pair(unit, self._run(build_etcdctl_query(unit.pid))) if unit.pid else ()

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from activities.engine.deadlines import start_deadline
 from quorate.continuous.follower_state import FollowerState
 from quorate.converge import Clock, Heartbeat
 
@@ -22,15 +23,14 @@ def wait_for_log(
 
     If the log does not get there in time, only an urgent compaction may remove what the log lacks.
     """
-    asked_at, deadline = clock.time(), clock.monotonic() + WAIT_S
+    asked_at, deadline = clock.time(), start_deadline(clock, WAIT_S, tick)
     while (state := read_state(cluster)) and not state.is_stale(clock.time()):
         if state.has_revision(revision, asked_at):
             break
-        if clock.monotonic() >= deadline:
+        if deadline.is_over:
             delay = f"the change log is still at revision {state.stored_revision} after {WAIT_S:.0f} s"
             if is_urgent:
                 return revision, f"{delay}, so the compaction to revision {revision} may leave a gap in it"
             return state.stored_revision, f"{delay}, so etcd keeps the later revisions"
-        tick(f"wait until the change log has revision {revision}")
-        clock.sleep(POLL_S)
+        deadline.pause(f"wait until the change log has revision {revision}", POLL_S)
     return revision, ""

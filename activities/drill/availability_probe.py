@@ -12,8 +12,7 @@ from activities.attempt import get_attempt
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
-from quorate.converge import ActRun
+from activities.engine.step_context import StepContext, define_step
 from quorate.drill.probe_log import SLOW_TRY_S, ProbeLog, resume_probe_log
 from quorate.engine.recovery_times import ProbeResult, ProbeSurface, ProbeVerb
 from quorate.errors import QuorateError, Unreachable
@@ -77,23 +76,15 @@ class ProbeActivities:
     prompt_apis: ForwardedApis
     beat: Callable[..., None] = activity.heartbeat
 
-    @activity.defn(name="drill.probe", no_thread_cancel_exception=True)
-    def probe(self, task: DrillStepInput) -> ProbeResult:
+    @define_step("drill.probe", has_receipt=False)
+    def probe(self, step: StepContext[DrillStepInput]) -> ProbeResult:
         """Run until the activity is cancelled. The audit trail has one record for all writes."""
-        log, link = self._log(), self.services.links.find_farthest(each.host for each in task.request.nodes)
+        request = step.task.request
+        log, link = self._log(), self.services.links.find_farthest(each.host for each in request.nodes)
         log.slow_s = link.extend_wait(SLOW_TRY_S, CONNECTION_ROUND_TRIPS)
-        journal = self.services.journals(task.request.operation)
-        pen = AuditWriter(journal, build_ticket(task), "cluster", self.services.clock)
-
-        def act() -> ActRun:
-            began = self.services.clock.time()
-            self._run(task.request, log)
-            said = f"{sum(log.made.values())} tries, {sum(log.failed.values())} failed"
-            return ActRun("probe", 0, said, began, self.services.clock.time() - began)
-
-        pen.record_command(("probe", task.request.probe_key), act)
-        raise_if_daemon_stops()
-        return log.probed(self.services.clock.time())
+        audit = self.services.open_audit(step.ticket, "cluster")
+        record_measurement(audit, ("probe", request.probe_key), log, partial(self._run, request, log))
+        return log.probed(step.clock.time())
 
     def _log(self) -> ProbeLog:
         details = activity.info().heartbeat_details
@@ -179,8 +170,17 @@ class ProbeActivities:
         return why
 
 
-def raise_if_daemon_stops() -> None:
-    """End a measurement without a result, so that the next daemon continues it from its last heartbeat."""
+def record_measurement(audit: AuditWriter, argv: tuple[str, ...], log: ProbeLog, measure: Callable[[], None]) -> None:
+    """Measure with one record in the audit trail for all tries.
+
+    If the daemon stops, there is no result, so that the next daemon continues from the last heartbeat.
+    """
+
+    def count_tries() -> tuple[int, str]:
+        measure()
+        return 0, f"{sum(log.made.values())} tries, {sum(log.failed.values())} failed"
+
+    audit.record_run(argv, count_tries)
     if activity.is_worker_shutdown():
         raise Unreachable("the daemon has stopped")
 

@@ -4,10 +4,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 
-from temporalio import activity
-
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from quorate.backup.catalogue import (
     LATEST,
     Manifest,
@@ -20,7 +18,6 @@ from quorate.backup.manifest_signature import sign_manifest
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere
 from quorate.ports import KeySigner, ObjectStore
-from quorate.remote.command import Ticket
 from quorate.runbooks.drill import DamagedBackup, DamageInput
 
 TWIN_DELAY = timedelta(seconds=1)
@@ -31,31 +28,31 @@ class DamagedBackupActivities:
     services: Services
     signing: KeySigner
 
-    @activity.defn(name="drill.spoil", no_thread_cancel_exception=True)
-    def spoil(self, task: DamageInput) -> DamagedBackup:
+    @define_step("drill.spoil", has_receipt=False)
+    def spoil(self, step: StepContext[DamageInput]) -> DamagedBackup:
         """Store the copy.
 
         It is signed, because an unsigned one would not be trusted; only its bytes differ from the manifest.
         """
-        ticket = build_ticket(task)
-        return self._spoil(task, ticket, self.services.tick)
-
-    @activity.defn(name="drill.unspoil", no_thread_cancel_exception=True)
-    def unspoil(self, task: DamageInput) -> None:
-        """Remove the copy with its marks, and check that it is gone."""
-        ticket = build_ticket(task)
-        self._unspoil(task, ticket)
-
-    def _spoil(self, task: DamageInput, ticket: Ticket, tick: Heartbeat) -> DamagedBackup:
-        request = task.request
-        store = self.services.stores.at(request.store, ticket)
+        request = step.task.request
+        store = self.services.stores.at(request.store, step.ticket)
         index = self.services.read_backup_index(store, request.store, request.cluster)
         mine = [each for each in index.manifests if each.operation == request.operation]
         out = frozenset((*index.quarantined, *(each.id for each in mine)))
         sound = find_backup(index.manifests, LATEST, request.cluster, (), out)
         twin = mine[0] if mine else self._twin(sound, request.operation)
-        store_damaged_twin(store, sound, twin, tick)
+        store_damaged_twin(store, sound, twin, step.tick)
         return DamagedBackup(twin.id, sound.id, twin.directory)
+
+    @define_step("drill.unspoil", has_receipt=False)
+    def unspoil(self, step: StepContext[DamageInput]) -> None:
+        """Remove the copy with its marks, and check that it is gone."""
+        task = step.task
+        assert task.spoiled
+        store = self.services.stores.at(task.request.store, step.ticket)
+        for each in store.ls(f"{task.spoiled.directory}/"):
+            store.remove(each.key)
+        assert not store.ls(f"{task.spoiled.directory}/"), "the store has said that it is gone"
 
     def _twin(self, sound: Manifest, operation: str) -> Manifest:
         where = format_snapshot_directory(
@@ -70,13 +67,6 @@ class DamagedBackupActivities:
             "signature": "",
         }
         return sign_manifest(sound.model_copy(update=changed), self.signing)
-
-    def _unspoil(self, task: DamageInput, ticket: Ticket) -> None:
-        assert task.spoiled
-        store = self.services.stores.at(task.request.store, ticket)
-        for each in store.ls(f"{task.spoiled.directory}/"):
-            store.remove(each.key)
-        assert not store.ls(f"{task.spoiled.directory}/"), "the store has said that it is gone"
 
 
 def store_damaged_twin(store: ObjectStore, sound: Manifest, twin: Manifest, tick: Heartbeat) -> None:

@@ -6,8 +6,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from temporalio import activity
-
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, ask_any_member, try_asking
 from activities.cluster.tunnels import ForwardedApis
@@ -15,8 +13,8 @@ from activities.drill.mistaken_deletion import remove_written_keys
 from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_programs import require_sandbox_programs
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
-from quorate.converge import Decide, Heartbeat, Receipt, converge
+from activities.engine.step_context import StepContext, define_step
+from quorate.converge import Decide, Receipt
 from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.drill import fault_effects, steady_state
 from quorate.drill.checks import check_reboot
@@ -71,73 +69,105 @@ class DrillActivities:
     prompt_apis: ForwardedApis
     ticks: RevisionSamples
 
-    @activity.defn(name="drill.look", no_thread_cancel_exception=True)
-    def look(self, task: DrillStepInput) -> DrillSituation:
-        return self._look(task.request)
+    @define_step("drill.look", has_receipt=False)
+    def look(self, step: StepContext[DrillStepInput]) -> DrillSituation:
+        return self._look(step.task.request)
 
-    @activity.defn(name="drill.sandbox", no_thread_cancel_exception=True)
-    def check_sandbox(self, task: DrillStepInput) -> None:
+    @define_step("drill.sandbox", has_receipt=False)
+    def check_sandbox(self, step: StepContext[DrillStepInput]) -> None:
         """Raise Refusal if no member can serve as the sandbox, or if it has no source for a program."""
-        request = task.request.prove
+        request = step.task.request.prove
         assert request, "only a drill with a proof has this step"
         if request.on_member:
-            members = SandboxMembers(self.services, request, build_ticket(task))
+            members = SandboxMembers(self.services, request, step.ticket)
             request = request.with_placement(members.choose_placement(0))
         with suppress(Unreachable):  # a sandbox that does not answer fails the proof
             require_sandbox_programs(self.services, request)
 
-    @activity.defn(name="drill.steady", no_thread_cancel_exception=True)
-    def steady(self, task: DrillStepInput) -> tuple[Check, ...]:
+    @define_step("drill.steady", has_receipt=False)
+    def steady(self, step: StepContext[DrillStepInput]) -> tuple[Check, ...]:
         """Repeat the checks until all pass or the time is over, and return the last results."""
-        ticket = build_ticket(task)
-        return self._steady(task, ticket, self.services.tick)
-
-    @activity.defn(name="drill.lay", no_thread_cancel_exception=True)
-    def lay(self, task: FaultInput) -> Receipt:
-        if isinstance(task.laid, RebootedMachine):
-            self._confirm_reboot(task, task.laid)
-        return self._converge_node(task, task.laid.lay, LAY_S)
-
-    @activity.defn(name="drill.await_return", no_thread_cancel_exception=True)
-    def await_return(self, task: FaultInput) -> Check:
-        """Wait until a rebooted machine has another boot id and runs etcd. Nothing is started here."""
-        assert isinstance(task.laid, RebootedMachine)
-        deadline = self.services.clock.monotonic() + task.request.scenario.limits.recover
-        while True:
-            seen = try_asking(self.services.hosts.survey, task.node, task.laid.look())
-            absence = seen.reason if isinstance(seen, NoAnswer) else task.laid.find_absence(seen)
-            if not absence or self.services.clock.monotonic() >= deadline:
-                boot = "" if isinstance(seen, NoAnswer) else seen.boot
-                return check_reboot(f"stage {task.stage}", task.node.name, (task.laid.boot, boot), absence)
-            self.services.tick(absence)
-            self.services.clock.sleep(POLL_S)
-
-    @activity.defn(name="drill.watch", no_thread_cancel_exception=True)
-    def watch(self, task: WatchInput) -> WatchResult:
-        return self._watch(task, self.services.tick)
-
-    @activity.defn(name="drill.lift", no_thread_cancel_exception=True)
-    def lift(self, task: FaultInput) -> Receipt:
-        """Lift the fault, check that it is gone, then release the claim."""
-        claim = NodeClaim(task.node.lock_dir, DRILL_OPERATION, task.holder)
-        receipt = self._converge_node(task, task.laid.lift, LIFT_S)
-        host = self.services.hosts.at(task.node, claim.look(), build_claim_ticket(task))
-        released = converge(host, claim.release, RELEASE_S, self.services.clock, self.services.tick)
-        return Receipt(
-            (*receipt.ran, *released.receipt.ran), receipt.started, receipt.duration_s + released.receipt.duration_s
+        return step.start_deadline(step.task.patience_s).wait_until(
+            lambda: steady_state.run_steady_checks(step.task.wanted, self._read_cluster(step), step.task.when),
+            POLL_S,
+            lambda checks: "; ".join(f"{each.id}: {each.observed}" for each in checks if each.passed is False),
         )
 
-    @activity.defn(name="drill.clean", no_thread_cancel_exception=True)
-    def clean(self, task: DrillStepInput) -> None:
-        """Remove the probe's keys through any member."""
-        ticket = build_ticket(task)
-        self._clean(task, ticket)
+    @define_step("drill.lay")
+    def lay(self, step: StepContext[FaultInput]) -> Receipt:
+        task = step.task
+        if isinstance(task.laid, RebootedMachine):
+            self._confirm_reboot(task, task.laid)
+        return self._converge_node(step, task.laid.lay, LAY_S)
 
-    @activity.defn(name="drill.lost", no_thread_cancel_exception=True)
-    def lost(self, task: DrillStepInput) -> DataLoss:
+    @define_step("drill.await_return", has_receipt=False)
+    def await_return(self, step: StepContext[FaultInput]) -> Check:
+        """Wait until a rebooted machine has another boot id and runs etcd. Nothing is started here."""
+        task, fault = step.task, step.task.laid
+        assert isinstance(fault, RebootedMachine)
+
+        def find_absence(seen: NodeState | NoAnswer) -> str:
+            return seen.reason if isinstance(seen, NoAnswer) else fault.find_absence(seen)
+
+        deadline = step.start_deadline(task.request.scenario.limits.recover)
+        seen = deadline.wait_until(
+            lambda: try_asking(self.services.hosts.survey, task.node, fault.look()), POLL_S, find_absence
+        )
+        boot = "" if isinstance(seen, NoAnswer) else seen.boot
+        return check_reboot(f"stage {task.stage}", task.node.name, (fault.boot, boot), find_absence(seen))
+
+    @define_step("drill.watch", has_receipt=False)
+    def watch(self, step: StepContext[WatchInput]) -> WatchResult:
+        task = step.task
+        looks: list[FaultObservation] = []
+        deadline = step.start_deadline(task.hold_s)
+        while not deadline.is_over:
+            looks.append(self._glance(task))
+            if why := fault_effects.find_stop_condition(looks, task.request.scenario.stop_when.writes_fail):
+                return WatchResult(fault_effects.run_fault_checks(task.expect, task.victim, looks, task.when), why)
+            deadline.pause(f"{len(looks)} observations, {deadline.left_s:.0f} s left", POLL_S)
+        return WatchResult(fault_effects.run_fault_checks(task.expect, task.victim, looks, task.when))
+
+    @define_step("drill.lift")
+    def lift(self, step: StepContext[FaultInput]) -> Receipt:
+        """Lift the fault, check that it is gone, then release the claim."""
+        task = step.task
+        claim = NodeClaim(task.node.lock_dir, DRILL_OPERATION, task.holder)
+        receipt = self._converge_node(step, task.laid.lift, LIFT_S)
+        host = self.services.hosts.at(task.node, claim.look(), build_claim_ticket(step))
+        return step.build_receipt(receipt.ran + step.converge_host(host, claim.release, RELEASE_S).receipt.ran)
+
+    @define_step("drill.clean", has_receipt=False)
+    def clean(self, step: StepContext[DrillStepInput]) -> None:
+        """Remove the probe's keys through any member."""
+        request = step.task.request
+
+        def clean(etcd: EtcdClient) -> None:
+            etcd.delete(request.probe_key)
+            etcd.delete(build_refused_key(request))
+            etcd.delete(build_watch_key(request))
+            for mistake in list_written_mistakes(request):
+                remove_written_keys(etcd, mistake, request.operation)
+
+        ask_any_member(partial(self.services.etcds.at, ticket=step.ticket), request.targets, clean)
+
+    @define_step("drill.lost", has_receipt=False)
+    def lost(self, step: StepContext[DrillStepInput]) -> DataLoss:
         """Bound the time of the writes that the restored backup or moment lacks."""
-        ticket = build_ticket(task)
-        return self._lost(task, ticket)
+        task, request = step.task, step.task.request
+        index = self.services.read_backup_index(
+            self.services.stores.at(request.store, step.ticket), request.store, request.cluster
+        )
+        found = next((each for each in index.manifests if each.id == task.snapshot), None)
+        if found is None or (found.is_time_guessed and not task.moment):
+            return DataLoss()
+        ticks = self.ticks.since(request.cluster, found.created_at.timestamp())
+        if task.moment:
+            since = max(task.moment.not_before, found.created_at.timestamp())
+            account = account_loss(ticks, found.cluster_id, task.moment.revision, since, task.declared)
+            return DataLoss(0.0, account.estimate(task.declared).most_s)
+        loss = estimate_least_loss(found, ticks, None, task.declared)
+        return DataLoss(loss.least_s, loss.most_s)
 
     def _confirm_reboot(self, task: FaultInput, fault: RebootedMachine) -> None:
         """Ask the reasons against a reboot again, because a repeated step may begin much later than its first try."""
@@ -164,13 +194,16 @@ class DrillActivities:
             if not isinstance(answer, NoAnswer)
         }
 
-    def _converge_node(self, task: FaultInput, decide: Decide[NodeState, Command], budget_s: float) -> Receipt:
+    def _converge_node(
+        self, step: StepContext[FaultInput], decide: Decide[NodeState, Command], budget_s: float
+    ) -> Receipt:
+        task = step.task
         directories = (
             () if isinstance(task.laid, NetworkCut | HiddenFiles) else task.request.settings.etcd.directories
         )
-        ticket = replace(build_claim_ticket(task), directories=directories)
+        ticket = replace(build_claim_ticket(step), directories=directories)
         host = self.services.hosts.at(task.node, task.laid.look(), ticket)
-        return converge(host, decide, budget_s, self.services.clock, self.services.tick).receipt
+        return step.converge_host(host, decide, budget_s).receipt
 
     def _look(self, request: DrillRequest) -> DrillSituation:
         settings = request.settings
@@ -202,20 +235,11 @@ class DrillActivities:
             reboots=self._survey_reboots(request, there, heard) if "reboot" in request.scenario.fault_kinds else {},
         )
 
-    def _steady(self, task: DrillStepInput, ticket: Ticket, tick: Heartbeat) -> tuple[Check, ...]:
-        deadline = self.services.clock.monotonic() + task.patience_s
-        while True:
-            found = steady_state.run_steady_checks(task.wanted, self._read_cluster(task, ticket), task.when)
-            if all(each.passed is not False for each in found) or self.services.clock.monotonic() >= deadline:
-                return found
-            tick("; ".join(f"{each.id}: {each.observed}" for each in found if each.passed is False))
-            self.services.clock.sleep(POLL_S)
-
-    def _read_cluster(self, task: DrillStepInput, ticket: Ticket) -> ClusterReadings:
-        request = task.request
+    def _read_cluster(self, step: StepContext[DrillStepInput]) -> ClusterReadings:
+        request = step.task.request
         members, reads = self._members(request), self._reads(request)
-        hashes, uncompared = self._hashes(task, ticket, members) if "same-data" in task.wanted else ({}, "")
-        return ClusterReadings(members, reads, hashes, uncompared, self._apis(task))
+        hashes, uncompared = self._hashes(step, members) if "same-data" in step.task.wanted else ({}, "")
+        return ClusterReadings(members, reads, hashes, uncompared, self._apis(step.task))
 
     def _members(self, request: DrillRequest) -> dict[str, EtcdStatus | NoAnswer]:
         targets = {each.name: each for each in request.targets}
@@ -231,22 +255,23 @@ class DrillActivities:
             return ask(etcd)
 
     def _hashes(
-        self, task: DrillStepInput, ticket: Ticket, members: dict[str, EtcdStatus | NoAnswer]
+        self, step: StepContext[DrillStepInput], members: dict[str, EtcdStatus | NoAnswer]
     ) -> tuple[dict[str, HashKV | NoAnswer], str]:
         """Request hashes one after another, the leader last, because each blocks its member's writes."""
         seen = {name: each for name, each in members.items() if isinstance(each, EtcdStatus)}
         if len(seen) < len(members):
             return {name: each for name, each in members.items() if isinstance(each, NoAnswer)}, ""
-        size_bytes, request = max(each.db_bytes for each in seen.values()), task.request
+        size_bytes, request = max(each.db_bytes for each in seen.values()), step.task.request
         if reason := steady_state.explain_uncompared(size_bytes, request.settings.backup.compare_mib, request.actor):
             return {}, reason
         revision = min(each.revision for each in seen.values())
-        targets = {each.name: each for each in task.request.targets}
-        return {name: try_asking(self._hash, ticket, targets[name], revision) for name in order_leader_last(seen)}, ""
+        targets = {each.name: each for each in request.targets}
 
-    def _hash(self, ticket: Ticket, target: EtcdTarget, revision: int) -> HashKV:
-        with self.services.etcds.at(target, ticket) as etcd:
-            return etcd.hash_kv(revision)
+        def read_hash(name: str) -> HashKV:
+            with self.services.etcds.at(targets[name], step.ticket) as etcd:
+                return etcd.hash_kv(revision)
+
+        return {name: try_asking(read_hash, name) for name in order_leader_last(seen)}, ""
 
     def _apis(self, task: DrillStepInput) -> dict[str, str]:
         kubernetes = task.request.settings.kubernetes
@@ -260,17 +285,6 @@ class DrillActivities:
 
         said = ask_all(kubernetes.api_urls, ready)
         return {url: each.reason if isinstance(each, NoAnswer) else "" for url, each in said.items()}
-
-    def _watch(self, task: WatchInput, tick: Heartbeat) -> WatchResult:
-        looks: list[FaultObservation] = []
-        until = self.services.clock.monotonic() + task.hold_s
-        while self.services.clock.monotonic() < until:
-            looks.append(self._glance(task))
-            if why := fault_effects.find_stop_condition(looks, task.request.scenario.stop_when.writes_fail):
-                return WatchResult(fault_effects.run_fault_checks(task.expect, task.victim, looks, task.when), why)
-            tick(f"{len(looks)} observations, {until - self.services.clock.monotonic():.0f} s left")
-            self.services.clock.sleep(POLL_S)
-        return WatchResult(fault_effects.run_fault_checks(task.expect, task.victim, looks, task.when))
 
     def _glance(self, task: WatchInput) -> FaultObservation:
         at = self.services.clock.time()
@@ -304,34 +318,6 @@ class DrillActivities:
             return str(error)
         return ""
 
-    def _clean(self, task: DrillStepInput, ticket: Ticket) -> None:
-        request = task.request
-
-        def clean(etcd: EtcdClient) -> None:
-            etcd.delete(request.probe_key)
-            etcd.delete(build_refused_key(request))
-            etcd.delete(build_watch_key(request))
-            for mistake in list_written_mistakes(request):
-                remove_written_keys(etcd, mistake, request.operation)
-
-        ask_any_member(partial(self.services.etcds.at, ticket=ticket), request.targets, clean)
-
-    def _lost(self, task: DrillStepInput, ticket: Ticket) -> DataLoss:
-        request = task.request
-        index = self.services.read_backup_index(
-            self.services.stores.at(request.store, ticket), request.store, request.cluster
-        )
-        found = next((each for each in index.manifests if each.id == task.snapshot), None)
-        if found is None or (found.is_time_guessed and not task.moment):
-            return DataLoss()
-        ticks = self.ticks.since(request.cluster, found.created_at.timestamp())
-        if task.moment:
-            since = max(task.moment.not_before, found.created_at.timestamp())
-            account = account_loss(ticks, found.cluster_id, task.moment.revision, since, task.declared)
-            return DataLoss(0.0, account.estimate(task.declared).most_s)
-        loss = estimate_least_loss(found, ticks, None, task.declared)
-        return DataLoss(loss.least_s, loss.most_s)
-
 
 def read_own_boot() -> str:
     """Return the boot of this machine as a probe prints it. The start of its first process may be hidden."""
@@ -347,8 +333,8 @@ def read_claim_owner(seen: NodeState, claims: Iterable[str]) -> str:
     return next(filter(None, (parse_claim_holder(seen.texts.get(file, "")) for file in claims)), "")
 
 
-def build_claim_ticket(task: FaultInput) -> Ticket:
-    return replace(build_ticket(task), holder=task.holder)
+def build_claim_ticket(step: StepContext[FaultInput]) -> Ticket:
+    return replace(step.ticket, holder=step.task.holder)
 
 
 def list_written_mistakes(request: DrillRequest) -> tuple[Mistake, ...]:

@@ -5,11 +5,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
-from temporalio import activity
-
 from activities.cluster.queries import ask_any_member, write_absent_records
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from quorate.converge import Heartbeat
 from quorate.errors import Unreachable
 from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
@@ -22,28 +20,29 @@ from quorate.scenario.fields import Mistake
 class MistakenDeletionActivities:
     services: Services
 
-    @activity.defn(name="drill.write", no_thread_cancel_exception=True)
-    def write(self, task: MistakeInput) -> None:
+    @define_step("drill.write", has_receipt=False)
+    def write(self, step: StepContext[MistakeInput]) -> None:
         """Write keys with fixed names, so that a retry adds none."""
-        self._through_any(task, lambda etcd, tick: write_own_keys(etcd, task.mistake, task.request.operation, tick))
+        self._through_any(
+            step, lambda etcd: write_own_keys(etcd, step.task.mistake, step.task.request.operation, step.tick)
+        )
 
-    @activity.defn(name="drill.fingerprint", no_thread_cancel_exception=True)
-    def fingerprint(self, task: MistakeInput) -> KeyFingerprint:
-        return self._through_any(task, lambda etcd, tick: fingerprint_keys(etcd, task.mistake.prefix, tick))
+    @define_step("drill.fingerprint", has_receipt=False)
+    def fingerprint(self, step: StepContext[MistakeInput]) -> KeyFingerprint:
+        return self._through_any(step, lambda etcd: fingerprint_keys(etcd, step.task.mistake.prefix, step.tick))
 
-    @activity.defn(name="drill.delete", no_thread_cancel_exception=True)
-    def delete(self, task: MistakeInput) -> KeyFingerprint:
+    @define_step("drill.delete", has_receipt=False)
+    def delete(self, step: StepContext[MistakeInput]) -> KeyFingerprint:
         """Delete the keys, and return the fingerprint of the remaining ones."""
 
-        def delete(etcd: EtcdClient, tick: Heartbeat) -> KeyFingerprint:
-            etcd.delete_prefix(task.mistake.prefix)
-            return fingerprint_keys(etcd, task.mistake.prefix, tick)
+        def delete(etcd: EtcdClient) -> KeyFingerprint:
+            etcd.delete_prefix(step.task.mistake.prefix)
+            return fingerprint_keys(etcd, step.task.mistake.prefix, step.tick)
 
-        return self._through_any(task, delete)
+        return self._through_any(step, delete)
 
-    def _through_any[T](self, task: MistakeInput, ask: Callable[[EtcdClient, Heartbeat], T]) -> T:
-        at = partial(self.services.etcds.at, ticket=build_ticket(task))
-        return ask_any_member(at, task.request.targets, lambda etcd: ask(etcd, self.services.tick))
+    def _through_any[T](self, step: StepContext[MistakeInput], ask: Callable[[EtcdClient], T]) -> T:
+        return ask_any_member(partial(self.services.etcds.at, ticket=step.ticket), step.task.request.targets, ask)
 
 
 def list_written_keys(mistake: Mistake) -> list[bytes]:

@@ -13,20 +13,19 @@ from functools import partial
 from temporalio import activity
 
 from activities.attempt import AttemptThreads
-from activities.drill.availability_probe import BEAT_S, is_attempt_over, raise_if_daemon_stops
-from activities.drill.sandbox_restore import run_guarded_step
+from activities.drill.availability_probe import BEAT_S, is_attempt_over, record_measurement
+from activities.drill.sandbox_programs import ProveStep
+from activities.drill.sandbox_restore import guard_sandbox_member
 from activities.drill.sandbox_session import ServedBackup
-from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import Deadline
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
-from quorate.converge import ActRun
+from activities.engine.step_context import StepContext, define_step
 from quorate.drill.own_checks import PASSES, CheckTry, OwnChecks, find_stop_reason, name_check
 from quorate.drill.probe_log import ProbeLog, continue_probe_log, resume_probe_log
 from quorate.engine.recovery_times import CHECK_VERB, Check, ProbeResult
 from quorate.inventory.drill_policy import OwnCheck
 from quorate.remote.command import Ticket
 from quorate.runbooks.drill import CheckWatchInput, CheckWatchResult, DrillStepInput
-from quorate.runbooks.prove import ProveStepInput
 
 POLL_S = 0.05
 RETRY_S = 1.0  # the longest pause after a failure, because it lengthens the measured gap
@@ -48,24 +47,19 @@ class OwnCheckActivities:
     beat: Callable[..., None] = activity.heartbeat
     locks: dict[tuple[str, str], threading.Lock] = field(default_factory=dict)  # a check never runs beside itself
 
-    @activity.defn(name="drill.check", no_thread_cancel_exception=True)
-    def check(self, task: DrillStepInput) -> tuple[Check, ...]:
+    @define_step("drill.check", has_receipt=False)
+    def check(self, step: StepContext[DrillStepInput]) -> tuple[Check, ...]:
         """Try each check until it passes, or until the time is over."""
-        ticket, deadline = build_ticket(task), self.services.clock.monotonic() + task.patience_s
+        task, deadline = step.task, step.start_deadline(step.task.patience_s)
         return tuple(
-            self.run_check(ticket, task.request.cluster, name, task.when, {}, deadline) for name in task.wanted
+            self.run_check(step.ticket, task.request.cluster, name, task.when, {}, deadline) for name in task.wanted
         )
 
-    @activity.defn(name="sandbox.check", no_thread_cancel_exception=True)
-    def check_sandbox(self, task: ProveStepInput) -> tuple[Check, ...]:
-        ticket = build_ticket(task)
-        backup = ServedBackup(self.services, task, ticket=ticket)
-        return run_guarded_step(
-            self.services,
-            task,
-            ticket,
-            lambda *_: self.check_backup(backup, task.request.checks, ticket, has_api_server=task.unserved == ""),
-        )
+    @define_step("sandbox.check", has_receipt=False)
+    def check_sandbox(self, step: ProveStep) -> tuple[Check, ...]:
+        task, backup = step.task, ServedBackup(self.services, step.task, ticket=step.ticket)
+        with guard_sandbox_member(self.services, step):
+            return self.check_backup(backup, task.request.checks, step.ticket, has_api_server=task.unserved == "")
 
     def check_backup(
         self, backup: ServedBackup, names: Iterable[str], ticket: Ticket, *, has_api_server: bool
@@ -75,47 +69,45 @@ class OwnCheckActivities:
             return tuple(self.run_check(ticket, backup.task.request.cluster, each, "", variables) for each in names)
 
     def run_check(
-        self, ticket: Ticket, cluster: str, name: str, when: str, variables: Variables, deadline: float = -math.inf
+        self,
+        ticket: Ticket,
+        cluster: str,
+        name: str,
+        when: str,
+        variables: Variables,
+        deadline: Deadline | None = None,
     ) -> Check:
         """Run a check with one record in the audit trail. That record never has the output."""
-        clock, tries = self.services.clock, list[CheckTry]()
+        tries = list[CheckTry]()
 
-        def act() -> ActRun:
-            began = clock.time()
+        def try_until_passed() -> tuple[int, str]:
             while True:
                 self.services.tick(f"the check {name} runs")
                 if (result := self.try_once(cluster, name, variables, is_attempt_over)) is None:
                     continue
-                tries.append(result[1])
-                if not (tries[-1].failure and tries[-1].has_run) or clock.monotonic() >= deadline:
-                    return ActRun(
-                        "check", int(bool(tries[-1].failure)), tries[-1].failure, began, clock.time() - began
-                    )
-                clock.sleep(min(self.get_pause_s(cluster, name), RETRY_S))
+                tries.append(last := result[1])
+                if not (last.failure and last.has_run) or deadline is None or deadline.is_over:
+                    return int(bool(last.failure)), last.failure
+                self.services.clock.sleep(min(self.get_pause_s(cluster, name), RETRY_S))
 
-        self._open_audit(ticket).record_command(("check", name, *self._describe(cluster, name)), act)
+        audit = self.services.open_audit(ticket, "daemon")
+        audit.record_run(("check", name, *self._describe(cluster, name)), try_until_passed)
         earlier = f" (try {len(tries)})" if len(tries) > 1 else ""
         return Check(name_check(name, when), PASSES, tries[-1].describe() + earlier, not tries[-1].failure)
 
-    @activity.defn(name="drill.watch_checks", no_thread_cancel_exception=True)
-    def watch_checks(self, task: CheckWatchInput) -> CheckWatchResult:
+    @define_step("drill.watch_checks", has_receipt=False)
+    def watch_checks(self, step: StepContext[CheckWatchInput]) -> CheckWatchResult:
         """Run the checks until the step is cancelled. A reason to stop ends it once."""
-        clock, request, details = self.services.clock, task.request, activity.info().heartbeat_details
+        task = step.task
+        clock, request, details = step.clock, task.request, activity.info().heartbeat_details
         log = continue_probe_log(task.earlier, clock.time()) if task.earlier else ProbeLog(clock.time())
         log = resume_probe_log(details[1], clock.time()) if len(details) > 1 else log
         log.slow_s = math.inf  # a check has a time limit of its own
         watch = CheckWatch(self, request.cluster, log)
         names = OwnChecks(request.scenario, request.settings).list_watched()
         find_stop = (lambda _: "") if task.has_stopped else partial(find_stop_reason, request.scenario)
-
-        def act() -> ActRun:
-            began = clock.time()
-            watch.run_checks(names, find_stop)
-            counts = f"{sum(log.made.values())} tries, {sum(log.failed.values())} failed"
-            return ActRun("check", 0, counts, began, clock.time() - began)
-
-        self._open_audit(build_ticket(task)).record_command(("check", "repeatedly", *names), act)
-        raise_if_daemon_stops()
+        audit = self.services.open_audit(step.ticket, "daemon")
+        record_measurement(audit, ("check", "repeatedly", *names), log, partial(watch.run_checks, names, find_stop))
         return CheckWatchResult(log.probed(clock.time()), watch.stopped)
 
     def try_once(
@@ -137,9 +129,6 @@ class OwnCheckActivities:
         """Name what the check runs. The query of a URL is left out, because it may have a token."""
         check = self.find_check(cluster, name)
         return (check.command or ("GET", (check.http or "").partition("?")[0])) if check else ()
-
-    def _open_audit(self, ticket: Ticket) -> AuditWriter:
-        return AuditWriter(self.services.journals(ticket.operation), ticket, "daemon", self.services.clock)
 
 
 @dataclass

@@ -6,11 +6,9 @@ could then not bring the old one back.
 
 from dataclasses import dataclass
 
-from temporalio import activity
-
 from activities.cluster.queries import ask_all
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from quorate.advice import advise
 from quorate.backup import bundle
 from quorate.backup.catalogue import LATEST, Manifest, find_backup
@@ -18,7 +16,6 @@ from quorate.drill import targets
 from quorate.errors import BadInput, Refusal
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.supervised_processes import build_process_probe
-from quorate.remote.command import Ticket
 from quorate.restore.node_plans import build_component
 from quorate.runbooks import lay
 from quorate.runbooks.drill import ApiServerFiles, DrillStepInput
@@ -28,15 +25,11 @@ from quorate.runbooks.drill import ApiServerFiles, DrillStepInput
 class RemovableFilesActivities:
     services: Services
 
-    @activity.defn(name="drill.exposed", no_thread_cancel_exception=True)
-    def exposed(self, task: DrillStepInput) -> ApiServerFiles:
+    @define_step("drill.exposed", has_receipt=False)
+    def exposed(self, step: StepContext[DrillStepInput]) -> ApiServerFiles:
         """Return the files. Refusal, before any fault, if no backup that counts has a bundle."""
-        ticket = build_ticket(task)
-        return self._find_api_server_files(task, ticket)
-
-    def _find_api_server_files(self, task: DrillStepInput, ticket: Ticket) -> ApiServerFiles:
-        request, settings = task.request, task.request.settings
-        manifest = self._newest(task, ticket)
+        request, settings = step.task.request, step.task.request.settings
+        manifest = self._newest(step)
         api = next((each for each in settings.control_plane if each.role == targets.API_PROGRAM), None)
         if api is None:
             raise Refusal(f"the inventory has no {targets.API_PROGRAM} of {request.cluster}; no fault was caused")
@@ -60,10 +53,10 @@ class RemovableFilesActivities:
             },
         )
 
-    def _newest(self, task: DrillStepInput, ticket: Ticket) -> Manifest:
-        request = task.request
+    def _newest(self, step: StepContext[DrillStepInput]) -> Manifest:
+        request = step.task.request
         index = self.services.read_backup_index(
-            self.services.stores.at(request.store, ticket), request.store, request.cluster
+            self.services.stores.at(request.store, step.ticket), request.store, request.cluster
         )
         doubts = self.services.find_untrusted(index.manifests, request.cluster, request.settings.trust)
         holding = tuple(each for each in index.manifests if each.bundle)

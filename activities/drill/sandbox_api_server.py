@@ -1,25 +1,23 @@
 """Start an API server on the etcd in the sandbox, wait for it, and read through it from within its network."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-
-from temporalio import activity
 
 from activities.cluster.bundle_reader import read_bundle
 from activities.drill.sandbox_bootstrap import read_bootstrap_keys
-from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs
-from activities.drill.sandbox_restore import read_chosen_manifest, run_guarded_step
+from activities.drill.sandbox_programs import ProveStep, SandboxPrograms, refuse_damaged_programs
+from activities.drill.sandbox_restore import guard_step, read_chosen_manifest
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import define_step
 from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import API_SERVER, list_api_server_minors
-from quorate.converge import Heartbeat, converge
+from quorate.converge import Heartbeat
 from quorate.errors import CommandFailed, DidNotConverge, QuorateError, Refusal, Unreachable
 from quorate.node.facts.probe import Probe
 from quorate.node.supervision.log_tail import build_journal_command
 from quorate.node.tar_archive import PackedFile, unpack_tar
 from quorate.ports import RemoteNode
-from quorate.remote.command import Command, Node, Ticket
+from quorate.remote.command import Command, Node
 from quorate.runbooks.prove import ApiServerResult, ProveStepInput
 from quorate.sandbox.api_server import (
     COUNTED_KINDS,
@@ -61,52 +59,45 @@ LOGIN_REFUSAL = "this etcd requires a login, which the API server in the sandbox
 @dataclass(frozen=True)
 class ApiServerActivities:
     services: Services
-    ticket: Callable[[ProveStepInput], Ticket] = build_ticket
     flags: Mapping[str, str] = field(default_factory=dict)  # of the API server, beside the usual ones
 
-    @activity.defn(name="sandbox.serve", no_thread_cancel_exception=True)
-    def serve(self, task: ProveStepInput) -> ApiServerResult:
+    @define_step("sandbox.serve", has_receipt=False)
+    @guard_step
+    def serve(self, step: ProveStep) -> ApiServerResult:
         """Start the API server, after a check that its network has no connection to the outside."""
-        return run_guarded_step(self.services, task, self.ticket(task), self._serve)
-
-    @activity.defn(name="sandbox.ask", no_thread_cancel_exception=True)
-    def ask(self, task: ProveStepInput) -> ApiServerResult:
-        """Count the backup's objects. Those that the API server itself has written are newer, and do not count."""
-        return run_guarded_step(self.services, task, self.ticket(task), self._ask)
-
-    def _serve(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> ApiServerResult:
-        manifest, api = read_chosen_manifest(self.services.stores, task, ticket), build_api_server(task)
+        task = step.task
+        manifest, api = read_chosen_manifest(self.services.stores, step), build_api_server(task)
         if manifest.auth:
             return ApiServerResult(LOGIN_REFUSAL)
-        node, host = task.request.node, self.services.hosts.at(task.request.node, api.trial.look(), ticket)
+        node, host = task.request.node, self.services.hosts.at(task.request.node, api.trial.look(), step.ticket)
         host.look()
-        bundle, why_no_bundle = self._read_bundle(task, manifest, ticket)
+        bundle, why_no_bundle = self._read_bundle(step, manifest)
         try:
-            programs = SandboxPrograms(self.services, task.request, manifest, ticket, tick)
+            programs = SandboxPrograms(self.services, step, manifest)
             program, program_note = self._provide_program(programs, bundle)
         except Refusal as error:
             return ApiServerResult(str(error))
         api = replace(api, program=program, flags=self.flags)
         try:
-            version = parse_kubernetes_version(run_for_output(host, api.version(), tick))
-            way_out = run_for_output(host, api.outward(node.address, node.ssh.port), tick)
+            version = parse_kubernetes_version(run_for_output(host, api.version(), step.tick))
+            way_out = run_for_output(host, api.outward(node.address, node.ssh.port), step.tick)
         except CommandFailed as error:
             return ApiServerResult(f"{node.name}: {error}")
         stored_keys = ApiServerKeys(note=why_no_bundle) if why_no_bundle else find_api_server_keys(bundle)
         if task.request.token_file:
-            stored_keys = read_bootstrap_keys(self.services, task.request, bundle, ticket)
+            stored_keys = read_bootstrap_keys(self.services, task.request, bundle, step.ticket)
         node_keys = self._read_node_keys(task)
         keys = node_keys or stored_keys
         facts = {"api_server": version, "keys": keys.node or OWN_KEYS, "way_out": f"{node.host}: {way_out}"}
         try:
-            run_for_output(host, api.trial.disarm_alarms(), tick)
-            keys, ready_s = self._start_server(task, host, api, keys, tick)
+            run_for_output(host, api.trial.disarm_alarms(), step.tick)
+            keys, ready_s = self._start_server(step, host, api, keys)
             if ready_s is None and node_keys and ENCRYPTION_FLAG in stored_keys.files:
                 # The node may have dropped the key of an old backup.
-                converge(host, api.stop, READY_S, self.services.clock, tick)
-                keys, ready_s = self._start_server(task, host, api, replace(stored_keys, sockets=keys.sockets), tick)
+                step.converge_host(host, api.stop, READY_S)
+                keys, ready_s = self._start_server(step, host, api, replace(stored_keys, sockets=keys.sockets))
         except (CommandFailed, DidNotConverge) as error:
-            journal = " ".join(host.do((build_journal_command(api.trial.api_unit),), tick).ran[0].tail.split())
+            journal = " ".join(host.do((build_journal_command(api.trial.api_unit),), step.tick).ran[0].tail.split())
             notes = tuple(filter(None, (keys.note, program_note)))
             return ApiServerResult(f"{error}; its journal ends: {journal[-JOURNAL_CHARACTERS:]}", notes, facts)
         facts["keys"] = NODE_KEYS if keys.node_files else keys.node or OWN_KEYS
@@ -118,6 +109,29 @@ class ApiServerActivities:
         kubelets = list_kubelet_versions(self._look(task, api.get(f"/api/v1/nodes?limit={PAGE_OBJECTS}")))
         written_by = (*list_api_server_minors(bundle)[:1], *kubelets)
         return ApiServerResult(compare_kubernetes_version(version, written_by), notes, facts)
+
+    @define_step("sandbox.ask", has_receipt=False)
+    @guard_step
+    def ask(self, step: ProveStep) -> ApiServerResult:
+        """Count the backup's objects. Those that the API server itself has written are newer, and do not count."""
+        task = step.task
+        manifest, api = read_chosen_manifest(self.services.stores, step), build_api_server(task)
+        self.services.hosts.at(task.request.node, api.trial.look(), step.ticket).look()
+        facts, notes = dict[str, str](), list[str]()
+        for kind in COUNTED_KINDS:
+            try:
+                found = self._count_objects(step, api, kind, manifest.revision)
+            except CommandFailed as error:
+                return ApiServerResult(f"its {kind} cannot be read: {error}", tuple(notes), facts)
+            facts[kind] = str(found)
+            if task.request.moment:
+                continue  # the manifest has counted the objects of the backup
+            expected = get_manifest_count(manifest.live, kind, task.facts.get(PREFIX_FLAG, DEFAULT_PREFIX))
+            if why := compare_object_count(kind, found, expected):
+                return ApiServerResult(why, tuple(notes), facts)
+            if expected is None:
+                notes.append(f"the manifest has no number of {kind}, so the API server's was not compared")
+        return ApiServerResult("", tuple(notes), facts)
 
     def _provide_program(self, programs: SandboxPrograms, bundle: tuple[PackedFile, ...]) -> tuple[str, str]:
         """Return the path of the machine's own API server, or send one if that is missing or too old.
@@ -157,13 +171,12 @@ class ApiServerActivities:
         endpoints = b"".join(hosts.read(node, query)).decode(errors="replace") if query else ""
         return read_node_keys(node.name, running, seen, endpoints)
 
-    def _read_bundle(
-        self, task: ProveStepInput, manifest: Manifest, ticket: Ticket
-    ) -> tuple[tuple[PackedFile, ...], str]:
+    def _read_bundle(self, step: ProveStep, manifest: Manifest) -> tuple[tuple[PackedFile, ...], str]:
         """Return the files of the backup's bundle, or none and a note that says why."""
         if manifest.bundle is None:
             return (), "the backup has no bundle: the API server used keys of its own"
-        store, identities = self.services.stores.at(task.request.store, ticket), task.request.identities
+        store = self.services.stores.at(step.task.request.store, step.ticket)
+        identities = step.task.request.identities
         try:
             return unpack_tar(b"".join(read_bundle(store, self.services.cipher, manifest, identities))), ""
         except Unreachable:
@@ -172,73 +185,50 @@ class ApiServerActivities:
             return (), f"the bundle could not be used: {error}"
 
     def _start_server(
-        self, task: ProveStepInput, host: RemoteNode, api: SandboxApiServer, keys: ApiServerKeys, tick: Heartbeat
+        self, step: ProveStep, host: RemoteNode, api: SandboxApiServer, keys: ApiServerKeys
     ) -> tuple[ApiServerKeys, float | None]:
         """Start the API server. Return the settings that it has accepted, and the answer of `_wait_until_ready`."""
         for command in api.lay(keys):
-            run_for_output(host, command, tick)
+            run_for_output(host, command, step.tick)
         try:
-            converge(host, lambda seen, _: api.start(keys, seen), READY_S, self.services.clock, tick)
+            step.converge_host(host, lambda seen, _: api.start(keys, seen), READY_S)
         except CommandFailed:
             if (reduced := drop_versioned_flags(keys)) == keys:
                 raise
-            converge(host, api.stop, READY_S, self.services.clock, tick)
-            return self._start_server(task, host, api, reduced, tick)
-        return keys, self._wait_until_ready(task, api, tick)
+            step.converge_host(host, api.stop, READY_S)
+            return self._start_server(step, host, api, reduced)
+        return keys, self._wait_until_ready(step, api)
 
-    def _wait_until_ready(self, task: ProveStepInput, api: SandboxApiServer, tick: Heartbeat) -> float | None:
+    def _wait_until_ready(self, step: ProveStep, api: SandboxApiServer) -> float | None:
         """Return the time until it was ready, by the clock of that machine.
 
         Return None if it cannot decrypt, because waiting does not change its keys.
         """
-        clock = self.services.clock
-        started_at = decrypted_at = clock.monotonic()
-        while (answer := self._look(task, api.get(READYZ_PATH))).status != 200:
+        deadline, undecrypted = step.start_deadline(READY_S), step.start_deadline(UNDECRYPTED_S)
+        while (answer := self._look(step.task, api.get(READYZ_PATH))).status != 200:
             is_undecrypted = fails_only_to_decrypt(answer) and (
-                b"[-]kms" in answer.body or self._look(task, api.page("secrets")).status == INTERNAL_ERROR
+                b"[-]kms" in answer.body or self._look(step.task, api.page("secrets")).status == INTERNAL_ERROR
             )
             if not is_undecrypted:
-                decrypted_at = clock.monotonic()
-            elif clock.monotonic() - decrypted_at >= UNDECRYPTED_S:
+                undecrypted = step.start_deadline(UNDECRYPTED_S)
+            elif undecrypted.is_over:
                 return None
-            if clock.monotonic() - started_at > READY_S:
+            if deadline.is_over:
                 raise DidNotConverge(f"it was not ready after {READY_S:.0f} s: {describe_api_answer(answer)}")
-            tick(f"the API server starts: {describe_api_answer(answer)}")
-            clock.sleep(POLL_S)
+            deadline.pause(f"the API server starts: {describe_api_answer(answer)}", POLL_S)
         return answer.up_s
 
     def _look(self, task: ProveStepInput, question: Command) -> ApiAnswer:
         return parse_api_answer(b"".join(self.services.hosts.read(task.request.node, question)))
 
-    def _ask(self, task: ProveStepInput, ticket: Ticket, _tick: Heartbeat) -> ApiServerResult:
-        manifest, api = read_chosen_manifest(self.services.stores, task, ticket), build_api_server(task)
-        self.services.hosts.at(task.request.node, api.trial.look(), ticket).look()
-        facts, notes = dict[str, str](), list[str]()
-        for kind in COUNTED_KINDS:
-            try:
-                found = self._count_objects(task, api, kind, manifest.revision, ticket)
-            except CommandFailed as error:
-                return ApiServerResult(f"its {kind} cannot be read: {error}", tuple(notes), facts)
-            facts[kind] = str(found)
-            if task.request.moment:
-                continue  # the manifest has counted the objects of the backup
-            expected = get_manifest_count(manifest.live, kind, task.facts.get(PREFIX_FLAG, DEFAULT_PREFIX))
-            if why := compare_object_count(kind, found, expected):
-                return ApiServerResult(why, tuple(notes), facts)
-            if expected is None:
-                notes.append(f"the manifest has no number of {kind}, so the API server's was not compared")
-        return ApiServerResult("", tuple(notes), facts)
-
-    def _count_objects(
-        self, task: ProveStepInput, api: SandboxApiServer, kind: str, revision: int, ticket: Ticket
-    ) -> int:
+    def _count_objects(self, step: ProveStep, api: SandboxApiServer, kind: str, revision: int) -> int:
         """Count the objects page by page, each recorded. Their values never leave the machine."""
         found, more = 0, ""
         while True:
             page = self.services.hosts.process_output(
-                task.request.node,
+                step.task.request.node,
                 api.page(kind, more),
-                ticket,
+                step.ticket,
                 lambda chunks: parse_object_page(parse_api_answer(b"".join(chunks))),
             )
             # The API server creates objects of its own, which have later revisions.

@@ -9,22 +9,25 @@ from dataclasses import dataclass
 
 from activities.backup.image_program_upload import ImageProgramUpload
 from activities.engine.services import Services
+from activities.engine.step_context import StepContext
 from activities.streams.node_upload import send_program, send_restore_tool
 from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
 from quorate.backup.image_programs import API_SERVER, ETCD, RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
-from quorate.converge import Heartbeat, require_success
+from quorate.converge import require_success
 from quorate.errors import BadInput, Corrupt, Refusal
 from quorate.node.facts.probe import Probe
 from quorate.node.facts.processes import NodeProcess
 from quorate.node.programs.etcd_release import ReleaseProgram
 from quorate.node.programs.restore_tool import UploadedTool
 from quorate.ports import ReleaseFiles, RemoteNode
-from quorate.remote.command import Command, Ticket
-from quorate.runbooks.prove import ProveRequest
+from quorate.remote.command import Command
+from quorate.runbooks.prove import ProveRequest, ProveStepInput
 from quorate.sandbox.member_files import build_program_copy, find_node_process
 
 ADD_PROGRAMS = advise("page", "prove", comment="put the program into the directory that `etcd.programs` names")
+
+ProveStep = StepContext[ProveStepInput]
 
 
 @contextmanager
@@ -77,10 +80,12 @@ class SandboxPrograms:
     """Sends programs into the directory of one proof. They are removed with it."""
 
     services: Services
-    request: ProveRequest
+    step: ProveStep
     manifest: Manifest
-    ticket: Ticket
-    tick: Heartbeat
+
+    @property
+    def request(self) -> ProveRequest:
+        return self.step.task.request
 
     def can_send(self, kind: str) -> bool:
         """Tell whether an image or `etcd.programs` is a source. The restore tool of a release is in the store."""
@@ -92,15 +97,15 @@ class SandboxPrograms:
         if self._is_in_image(kind):
             seen = self.services.hosts.survey(request.node, Probe(spaces=(request.data_dir,)))
             upload = UploadedTool(self._find(WantedProgram(kind, seen.architecture, minors)).stored, folder)
-            store = self.services.stores.at(request.store, self.ticket)
-            send_restore_tool(self._prepare_folder(upload), upload, store, self.tick)
+            store = self.services.stores.at(request.store, self.step.ticket)
+            send_restore_tool(self._prepare_folder(upload), upload, store, self.step.tick)
         else:
             program = find_release_program(self.services.releases, request.programs, kind)
             upload, chunks = (
                 program.get_upload(folder),
                 self.services.releases.read_program(request.programs, program),
             )
-            send_program(self._prepare_folder(upload), upload, chunks, self.tick)
+            send_program(self._prepare_folder(upload), upload, chunks, self.step.tick)
         return self.copy_on_node(upload.path, kind) if request.placement and kind != RESTORE_TOOL else upload.path
 
     def find_running(self, program: str) -> NodeProcess | None:
@@ -115,29 +120,29 @@ class SandboxPrograms:
     def copy_on_node(self, source: str, program: str) -> str:
         """Copy a program of the member's node into the directory of the proof, and return the path of the copy."""
         target = self.request.trial.get_program_path(program)
-        host = self.services.hosts.at(self.request.node, Probe(), self.ticket)
+        host = self.services.hosts.at(self.request.node, Probe(), self.step.ticket)
         host.look()
-        require_success(host.do(build_program_copy(source, target), self.tick))
+        require_success(host.do(build_program_copy(source, target), self.step.tick))
         return target
 
     def _is_in_image(self, kind: str) -> bool:
         return any(each.supplies(kind) for each in self.request.images)
 
     def _prepare_folder(self, upload: UploadedTool) -> RemoteNode:
-        host = self.services.hosts.at(self.request.node, Probe(paths=(upload.path,)), self.ticket)
+        host = self.services.hosts.at(self.request.node, Probe(paths=(upload.path,)), self.step.ticket)
         host.look()
         make_folder = Command(("install", "-d", "-m", "0700", upload.home))
-        require_success(host.do((*self.request.trial.prepare(), make_folder), self.tick))
+        require_success(host.do((*self.request.trial.prepare(), make_folder), self.step.tick))
         return host
 
     def _find(self, wanted: WantedProgram) -> ProgramRecord:
         request = self.request
-        store = self.services.stores.at(request.store, self.ticket)
-        upload = ImageProgramUpload(self.services, store, request.cluster, request.images, self.ticket)
+        store = self.services.stores.at(request.store, self.step.ticket)
+        upload = ImageProgramUpload(self.services, store, request.cluster, request.images, self.step.ticket)
         if record := choose_program(upload.read_records(), wanted, self.manifest):
             return record
         try:
-            return upload.store_wanted(wanted, self.tick)
+            return upload.store_wanted(wanted, self.step.tick)
         except Refusal as error:
             raise Refusal(
                 f"{request.node.name} needs a program for {self.manifest.id}: {error}",

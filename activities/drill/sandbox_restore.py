@@ -2,18 +2,26 @@
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-
-from temporalio import activity
+from functools import wraps
 
 from activities.continuous.moment_snapshot import open_snapshot
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
 from activities.drill.sandbox_moment import draw_moment, find_newest_moment
-from activities.drill.sandbox_programs import SandboxPrograms, refuse_damaged_programs, require_member_program
+from activities.drill.sandbox_programs import (
+    ProveStep,
+    SandboxPrograms,
+    refuse_damaged_programs,
+    require_member_program,
+)
 from activities.engine.audited import AuditedStores
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import (
+    StepActivities,
+    define_step,
+)
 from activities.streams.node_upload import FileSource, send_file, send_restore_tool
 from activities.streams.pipeline import RateLimit
 from activities.streams.snapshot_reader import check_pages, feed_examination, find_content_difference
@@ -22,7 +30,7 @@ from quorate.backup.catalogue import Manifest, parse_manifest, read_small_object
 from quorate.backup.image_programs import ETCD, RESTORE_TOOL
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
 from quorate.backup.restore_tools import choose_stored_tool
-from quorate.converge import Decide, Heartbeat, converge, require_success
+from quorate.converge import Decide, Heartbeat, require_success
 from quorate.database.content_digest import DatabaseContent
 from quorate.database.snapshot_check import SnapshotCheck, join_blobs
 from quorate.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
@@ -32,7 +40,7 @@ from quorate.node.programs.restore_tool import UploadedTool
 from quorate.node.supervision.log_errors import quote_log
 from quorate.node.supervision.log_tail import build_journal_command
 from quorate.ports import RemoteNode
-from quorate.remote.command import Command, Ticket
+from quorate.remote.command import Command
 from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.runbooks.prove import (
     BackupComparison,
@@ -62,76 +70,45 @@ from quorate.sandbox.member_files import get_image_tool, get_process_program
 from quorate.sandbox.wording import name_sandbox
 
 
+@contextmanager
+def guard_sandbox_member(services: Services, step: ProveStep) -> Iterator[ProveStep]:
+    """Watch the member if the sandbox is on its node. Yield a context whose heartbeat raises once it is ended."""
+    guard = MemberGuard(SandboxMembers(services, step.task.request, step.ticket))
+
+    def report_unless_ended(progress: str) -> None:
+        guard.raise_if_ended()
+        step.tick(progress)
+
+    with guard.guard_member():
+        yield replace(step, tick=report_unless_ended)
+    guard.raise_if_ended()
+
+
+def guard_step[A: StepActivities, R](
+    work: Callable[[A, ProveStep], R],
+) -> Callable[[A, ProveStep], R]:
+    """Run the whole step within `guard_sandbox_member`."""
+
+    @wraps(work)
+    def run_guarded(self: A, step: ProveStep) -> R:
+        with guard_sandbox_member(self.services, step) as guarded:
+            return work(self, guarded)
+
+    return run_guarded
+
+
 @dataclass(frozen=True)
 class SandboxActivities:
     services: Services
-    ticket: Callable[[ProveStepInput], Ticket] = build_ticket
     etcd_version: str = ""  # if an upgrade rehearses another one than that of the backup
     etcd_flags: tuple[str, ...] = ()
     sends_signs: bool = False  # if the caller sends signs of life to a sandbox on a machine of its own
 
-    @activity.defn(name="sandbox.choose", no_thread_cancel_exception=True)
-    def choose(self, task: ProveStepInput) -> ProofBackup:
-        return self._run_step(task, self._choose)
-
-    @activity.defn(name="sandbox.claim", no_thread_cancel_exception=True)
-    def claim(self, task: ProveStepInput) -> None:
-        """Claim the sandbox. Busy names the operation that has it, because a terminated one would keep it forever."""
-        request, trial = task.request, task.request.trial
-        if self.services.hosts.survey(request.node, Probe()).is_sudo_logged:
-            raise build_sudo_log_refusal(request.node.name)
-        try:
-            self._run_step(task, lambda _, at, tick: self._converge(task, at, tick, trial.look(), trial.claim.hold))
-        except Busy as error:
-            if other := self.services.hosts.survey(request.node, trial.claim.look()).holder:
-                raise Busy(f"{error}; {describe_sandbox_owner(request, other)}", next=error.advice) from error
-            raise
-        self._run_step(task, self._prepare)
-
-    @activity.defn(name="sandbox.restore", no_thread_cancel_exception=True)
-    def restore(self, task: ProveStepInput) -> RestoredBackup:
-        """Restore the backup.
-
-        It is decrypted and decompressed on the way, and only the sandbox writes it to a disk.
-        """
-        return run_guarded_step(self.services, task, self.ticket(task), self._restore)
-
-    @activity.defn(name="sandbox.read", no_thread_cancel_exception=True)
-    def read(self, task: ProveStepInput) -> BackupComparison:
-        """Compare the restored data before an etcd runs on it.
-
-        A running etcd changes it: leases expire, and a started compaction is completed.
-        """
-        return run_guarded_step(self.services, task, self.ticket(task), self._read)
-
-    @activity.defn(name="sandbox.start", no_thread_cancel_exception=True)
-    def start(self, task: ProveStepInput) -> BackupComparison:
-        """Start etcd and compare its data. If it does not start, the error quotes its journal."""
-        return run_guarded_step(self.services, task, self.ticket(task), self._start)
-
-    @activity.defn(name="sandbox.clear", no_thread_cancel_exception=True)
-    def clear(self, task: ProveStepInput) -> None:
-        """Remove everything, but keep the claim for another try."""
-        self._run_step(task, self._clear)
-        self._run_step(task, self._prepare)
-
-    @activity.defn(name="sandbox.remove", no_thread_cancel_exception=True)
-    def remove(self, task: ProveStepInput) -> None:
-        """Remove everything, and check that it is gone before the claim is released."""
-        self._run_step(task, self._remove)
-
-    @activity.defn(name="sandbox.mark", no_thread_cancel_exception=True)
-    def mark(self, task: ProveStepInput) -> ProveResult:
-        return self._run_step(task, self._mark)
-
-    def _run_step[T](self, task: ProveStepInput, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]) -> T:
-        ticket = self.ticket(task)
-        return work(task, ticket, self.services.tick)
-
-    def _choose(self, task: ProveStepInput, ticket: Ticket, _tick: Heartbeat) -> ProofBackup:
-        request = task.request
+    @define_step("sandbox.choose", has_receipt=False)
+    def choose(self, step: ProveStep) -> ProofBackup:
+        request = step.task.request
         index = self.services.read_backup_index(
-            self.services.stores.at(request.store, ticket), request.store, request.cluster
+            self.services.stores.at(request.store, step.ticket), request.store, request.cluster
         )
         if not request.snapshot and not is_proof_due(index, request.within_s, self._now()):
             return ProofBackup(
@@ -141,7 +118,7 @@ class SandboxActivities:
         found = choose_proof_backup(index, request, doubts)
         if why := doubts.get(found.id):
             raise Refusal(f"{found.id}: {why}", next=advise("snapshots ls", request.cluster))
-        members = SandboxMembers(self.services, request, ticket)
+        members = SandboxMembers(self.services, request, step.ticket)
         chosen = ProofBackup(
             found.id,
             found.manifest_key,
@@ -156,68 +133,179 @@ class SandboxActivities:
             return chosen
         choose_moment = find_newest_moment if request.wants_newest_moment else draw_moment
         try:
-            return replace(chosen, moment=choose_moment(self.services, request, ticket))
+            return replace(chosen, moment=choose_moment(self.services, request, step.ticket))
         except (BadInput, Corrupt) as error:
             which = "the newest moment of" if request.wants_newest_moment else "the moment that was drawn from"
             return replace(chosen, note=f"{which} the change log cannot be read: {error}")
 
-    def _prepare(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        """Start the watch that cleans up. On a member's node, check the gates before, and set the limits after."""
-        request, placement = task.request, task.request.placement
-        watch = CleanupWatch(request.trial, gets_signs=self.sends_signs or placement is not None)
-        host = self._host(task, ticket, watch.look())
-        if watch.over(host.look()):
-            if placement:
-                SandboxMembers(self.services, request, ticket).check_gates(placement)
-            require_success(host.do(watch.begin(), tick))
-        if placement:
-            require_success(host.do((placement.limits.build_command(request.trial.home),), tick))
+    @define_step("sandbox.claim", has_receipt=False)
+    def claim(self, step: ProveStep) -> None:
+        """Claim the sandbox. Busy names the operation that has it, because a terminated one would keep it forever."""
+        request, trial = step.task.request, step.task.request.trial
+        if self.services.hosts.survey(request.node, Probe()).is_sudo_logged:
+            raise build_sudo_log_refusal(request.node.name)
+        try:
+            self._converge(step, trial.look(), trial.claim.hold)
+        except Busy as error:
+            if other := self.services.hosts.survey(request.node, trial.claim.look()).holder:
+                raise Busy(f"{error}; {describe_sandbox_owner(request, other)}", next=error.advice) from error
+            raise
+        self._prepare(step)
 
-    def _restore(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> RestoredBackup:
-        request, manifest = task.request, self._manifest(task, ticket)
-        trial, host = request.trial, self._host(task, ticket, self._look(task))
+    @define_step("sandbox.restore", has_receipt=False)
+    @guard_step
+    def restore(self, step: ProveStep) -> RestoredBackup:
+        """Restore the backup.
+
+        It is decrypted and decompressed on the way, and only the sandbox writes it to a disk.
+        """
+        request, manifest = step.task.request, read_chosen_manifest(self.services.stores, step)
+        trial, host = request.trial, self._host(step, self._look(step.task))
         seen = host.look()
         if trial.home not in seen.paths:  # a boot removes it, with the watch and the limits
-            self._prepare(task, ticket, tick)
+            self._prepare(step)
         with refuse_damaged_programs():
-            etcd_version = self._provide_etcd(SandboxPrograms(self.services, request, manifest, ticket, tick), host)
-            require_success(host.do(trial.prepare(), tick))
-            tool = self._provide_tool(task, manifest, seen, etcd_version, ticket, tick)
+            etcd_version = self._provide_etcd(SandboxPrograms(self.services, step, manifest), host)
+            require_success(host.do(trial.prepare(), step.tick))
+            tool = self._provide_tool(step, manifest, seen, etcd_version)
         if request.moment or trial.needs_snapshot(seen, manifest.size_bytes):
-            manifest = self._send_snapshot(task, manifest, host, ticket, tick)
-        self._converge(
-            task, ticket, tick, self._look(task), lambda now, _: trial.restore(tool, manifest.sha256, now), 1800
-        )
+            manifest = self._send_snapshot(step, manifest, host)
+        self._converge(step, self._look(step.task), lambda now, _: trial.restore(tool, manifest.sha256, now), 1800)
         is_newer = not self.etcd_version and not opens_version(manifest.version, etcd_version)
         return RestoredBackup(tool, manifest.size_bytes, etcd_version if is_newer else "")
 
-    def _send_snapshot(
-        self, task: ProveStepInput, backup: Manifest, host: RemoteNode, ticket: Ticket, tick: Heartbeat
-    ) -> Manifest:
+    @define_step("sandbox.read", has_receipt=False)
+    @guard_step
+    def read(self, step: ProveStep) -> BackupComparison:
+        """Compare the restored data before an etcd runs on it.
+
+        A running etcd changes it: leases expire, and a started compaction is completed.
+        """
+        manifest, trial = read_chosen_manifest(self.services.stores, step), step.task.request.trial
+        seen = self._host(step, trial.look()).look()
+        if trial.db not in seen.paths or not seen.units[trial.unit].gone:
+            raise CommandFailed(f"{trial.data} has changed since it was restored")
+        if manifest.content is None:
+            return BackupComparison(note="the manifest has no content digest: only HashKV was compared")
+        command = Command(("cat", "--", trial.db), prints_much=True)
+        examination, found = SnapshotCheck(manifest.revision), list[DatabaseContent]()
+
+        def read_content(chunks: Iterator[bytes]) -> str:
+            pieces = join_blobs(append_sha256(report_progress(chunks, step.tick)))
+            pages = check_pages(feed_examination(pieces, examination))
+            examination.facts()
+            found.append(pages.end(examination.usage).content)
+            return found[0].digest
+
+        try:
+            digest = self.services.hosts.process_output(step.task.request.node, command, step.ticket, read_content)
+        except Corrupt as error:
+            return BackupComparison(differs=f"the restored data is damaged: {error}")
+        difference = find_content_difference(found[0], manifest.content, "the restored data")
+        return BackupComparison(difference, facts={"content": digest})
+
+    @define_step("sandbox.start", has_receipt=False)
+    @guard_step
+    def start(self, step: ProveStep) -> BackupComparison:
+        """Start etcd and compare its data. If it does not start, the error quotes its journal."""
+        task = step.task
+        manifest, trial = read_chosen_manifest(self.services.stores, step), task.request.trial
+        host = self._host(step, trial.look())
+        revision = task.request.moment.revision if task.request.moment else manifest.revision
+        flags = (format_quota_flag(max(manifest.size_bytes, task.restored.size_bytes)), *self.etcd_flags)
+        try:
+            step.converge_host(host, replace(trial, flags=flags).start, START_S)
+            (answer,) = require_success(host.do((trial.ask(revision),), step.tick)).ran
+        except (DidNotConverge, CommandFailed) as error:
+            said = host.do((build_journal_command(trial.unit),), step.tick).ran[0].tail
+            raise type(error)(quote_log(error, said)) from error
+        found, wanted = parse_hash_answer(answer.tail, revision), manifest.hash_kv
+        facts = {"hash": str(found.hash), "revision": str(found.revision)}
+        if placement := task.request.placement:
+            facts["member"] = describe_placement(placement)
+        if task.request.moment:
+            return BackupComparison(facts=facts)  # no hash was taken in the cluster at that revision
+        if (newer := task.restored.newer_etcd) and manifest.content:
+            # Versions of etcd may hash the same data differently, and a difference would quarantine the backup.
+            is_equal = wanted is not None and wanted.hash == found.hash
+            unused = "" if is_equal else ", so HashKV was not compared"
+            return BackupComparison(
+                note=f"etcd {newer} opened this backup of etcd {manifest.version}{unused}", facts=facts
+            )
+        if wanted and wanted.compact_revision == found.compact_revision:
+            return BackupComparison(compare_hash(found, wanted.hash), facts=facts)
+        why = "the manifest has none"
+        if wanted:
+            why = f"the cluster had been compacted to {wanted.compact_revision} by then"
+        if manifest.content is None:
+            raise Refusal(
+                f"{manifest.id} cannot be compared: it has no content digest, and HashKV cannot be used: {why}"
+            )
+        return BackupComparison(note=f"HashKV was not compared: {why}", facts=facts)
+
+    @define_step("sandbox.clear", has_receipt=False)
+    def clear(self, step: ProveStep) -> None:
+        """Remove everything, but keep the claim for another try."""
+        self._clear(step)
+        self._prepare(step)
+
+    @define_step("sandbox.remove", has_receipt=False)
+    def remove(self, step: ProveStep) -> None:
+        """Remove everything, and check that it is gone before the claim is released."""
+        trial = step.task.request.trial
+        if trial.claim.file not in self._clear(step).paths:
+            return  # an earlier attempt has removed everything and released the claim
+        host = self._host(step, trial.look())
+        require_success(host.do((*trial.forget(), trial.gone()), step.tick))
+        step.converge_host(host, trial.claim.release, 60)
+
+    @define_step("sandbox.mark", has_receipt=False)
+    def mark(self, step: ProveStep) -> ProveResult:
+        task = step.task
+        request, manifest = task.request, read_chosen_manifest(self.services.stores, step)
+        store = self.services.stores.at(request.store, step.ticket)
+        kind = MarkKind.QUARANTINED if task.differs else MarkKind.RESTORED
+        mark = Mark(manifest.directory, kind, self._now(), step.ticket.actor, step.ticket.operation, task.differs)
+        write_mark(store, date_after_overruled(store, mark), self.services.load_key())
+        index = self.services.read_backup_index(store, request.store, request.cluster)
+        return build_prove_result(task, get_newest_counting_id(index, self._find_untrusted(index.manifests, request)))
+
+    def _prepare(self, step: ProveStep) -> None:
+        """Start the watch that cleans up. On a member's node, check the gates before, and set the limits after."""
+        request, placement = step.task.request, step.task.request.placement
+        watch = CleanupWatch(request.trial, gets_signs=self.sends_signs or placement is not None)
+        host = self._host(step, watch.look())
+        if watch.over(host.look()):
+            if placement:
+                SandboxMembers(self.services, request, step.ticket).check_gates(placement)
+            require_success(host.do(watch.begin(), step.tick))
+        if placement:
+            require_success(host.do((placement.limits.build_command(request.trial.home),), step.tick))
+
+    def _send_snapshot(self, step: ProveStep, backup: Manifest, host: RemoteNode) -> Manifest:
         """Send the snapshot of the backup or of the moment, unless it is there. Return its manifest."""
-        services, request, trial = self.services, task.request, task.request.trial
+        services, request, trial = self.services, step.task.request, step.task.request.trial
         with open_snapshot(
-            services.stores.at(request.store, ticket),
+            services.stores.at(request.store, step.ticket),
             services.cipher,
             backup,
             request.identities,
             request.moment,
             signers=services.find_signers(request.cluster),
             directory=services.fold_directory,
-            tick=tick,
+            tick=step.tick,
         ) as snapshot:
             size_bytes = snapshot.manifest.size_bytes
             if trial.needs_snapshot(seen := host.look(), size_bytes):
                 if request.placement and size_bytes > request.placement.snapshot_bytes:
                     larger = replace(request.placement, snapshot_bytes=size_bytes)
-                    SandboxMembers(services, request, ticket).check_gates(larger)
+                    SandboxMembers(services, request, step.ticket).check_gates(larger)
                 file = trial.get_incoming(size_bytes)
-                pace = RateLimit(trial.limits.write_bytes_s if trial.limits else 0, services.clock)
+                pace = RateLimit(trial.limits.write_bytes_s if trial.limits else 0, step.clock)
                 check = file.check_sha256(snapshot.manifest.sha256)
-                send_file(
-                    host, seen, file, FileSource(backup.key, lambda: pace.of(snapshot.read_chunks()), check), tick
-                )
-                require_success(host.do((trial.arrived(file.path),), tick))
+                source = FileSource(backup.key, lambda: pace.of(snapshot.read_chunks()), check)
+                send_file(host, seen, file, source, step.tick)
+                require_success(host.do((trial.arrived(file.path),), step.tick))
             return snapshot.manifest
 
     def _provide_etcd(self, programs: SandboxPrograms, host: RemoteNode) -> str:
@@ -225,7 +313,7 @@ class SandboxActivities:
         request, version = programs.request, self.etcd_version or programs.manifest.version
 
         def check_program(path: str) -> str:
-            (ran, *_) = host.do((build_version_command(path),), programs.tick).ran
+            (ran, *_) = host.do((build_version_command(path),), programs.step.tick).ran
             return check_etcd_version(ran.tail if ran.exit == 0 else "", version, path, request.node.name)
 
         path = request.etcd
@@ -241,18 +329,10 @@ class SandboxActivities:
                 raise
             return check_program(programs.send(ETCD, (get_minor_version(version),)))
 
-    def _provide_tool(
-        self,
-        task: ProveStepInput,
-        manifest: Manifest,
-        seen: NodeState,
-        etcd_version: str,
-        ticket: Ticket,
-        tick: Heartbeat,
-    ) -> str:
+    def _provide_tool(self, step: ProveStep, manifest: Manifest, seen: NodeState, etcd_version: str) -> str:
         """Return a restore tool of the machine, else send one of the backup's version from the store or an image."""
-        request, wanted = task.request, get_minor_version(manifest.version)
-        programs = SandboxPrograms(self.services, request, manifest, ticket, tick)
+        request, wanted = step.task.request, get_minor_version(manifest.version)
+        programs = SandboxPrograms(self.services, step, manifest)
 
         def is_fitting(version: str) -> bool:
             return opens_version(version, wanted) and opens_version(etcd_version, version)
@@ -263,7 +343,7 @@ class SandboxActivities:
             path = get_image_tool(running, etcd_version)
             if is_fitting(self.services.hosts.survey(request.node, Probe(tools=(path,))).tools.get(path, "")):
                 return path
-        store = self.services.stores.at(request.store, ticket)
+        store = self.services.stores.at(request.store, step.ticket)
         kept = choose_stored_tool(
             store, manifest.version, seen.architecture, self.services.find_signers(request.cluster)
         )
@@ -291,113 +371,28 @@ class SandboxActivities:
                 ),
             )
         pushed = UploadedTool(kept, request.trial.home)
-        send_restore_tool(self._host(task, ticket, pushed.look()), pushed, store, tick)
-        self._converge(task, ticket, tick, pushed.look(), pushed.proved)
+        send_restore_tool(self._host(step, pushed.look()), pushed, store, step.tick)
+        self._converge(step, pushed.look(), pushed.proved)
         return pushed.path
 
-    def _read(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> BackupComparison:
-        manifest, trial = self._manifest(task, ticket), task.request.trial
-        seen = self._host(task, ticket, trial.look()).look()
-        if trial.db not in seen.paths or not seen.units[trial.unit].gone:
-            raise CommandFailed(f"{trial.data} has changed since it was restored")
-        if manifest.content is None:
-            return BackupComparison(note="the manifest has no content digest: only HashKV was compared")
-        command = Command(("cat", "--", trial.db), prints_much=True)
-        examination, found = SnapshotCheck(manifest.revision), list[DatabaseContent]()
-
-        def read_content(chunks: Iterator[bytes]) -> str:
-            pieces = join_blobs(append_sha256(report_progress(chunks, tick)))
-            pages = check_pages(feed_examination(pieces, examination))
-            examination.facts()
-            found.append(pages.end(examination.usage).content)
-            return found[0].digest
-
-        try:
-            digest = self.services.hosts.process_output(task.request.node, command, ticket, read_content)
-        except Corrupt as error:
-            return BackupComparison(differs=f"the restored data is damaged: {error}")
-        difference = find_content_difference(found[0], manifest.content, "the restored data")
-        return BackupComparison(difference, facts={"content": digest})
-
-    def _start(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> BackupComparison:
-        manifest, trial = self._manifest(task, ticket), task.request.trial
-        host = self._host(task, ticket, trial.look())
-        revision = task.request.moment.revision if task.request.moment else manifest.revision
-        flags = (format_quota_flag(max(manifest.size_bytes, task.restored.size_bytes)), *self.etcd_flags)
-        try:
-            converge(host, replace(trial, flags=flags).start, START_S, self.services.clock, tick)
-            (answer,) = require_success(host.do((trial.ask(revision),), tick)).ran
-        except (DidNotConverge, CommandFailed) as error:
-            said = host.do((build_journal_command(trial.unit),), tick).ran[0].tail
-            raise type(error)(quote_log(error, said)) from error
-        found, wanted = parse_hash_answer(answer.tail, revision), manifest.hash_kv
-        facts = {"hash": str(found.hash), "revision": str(found.revision)}
-        if placement := task.request.placement:
-            facts["member"] = describe_placement(placement)
-        if task.request.moment:
-            return BackupComparison(facts=facts)  # no hash was taken in the cluster at that revision
-        if (newer := task.restored.newer_etcd) and manifest.content:
-            # Versions of etcd may hash the same data differently, and a difference would quarantine the backup.
-            is_equal = wanted is not None and wanted.hash == found.hash
-            unused = "" if is_equal else ", so HashKV was not compared"
-            return BackupComparison(
-                note=f"etcd {newer} opened this backup of etcd {manifest.version}{unused}", facts=facts
-            )
-        if wanted and wanted.compact_revision == found.compact_revision:
-            return BackupComparison(compare_hash(found, wanted.hash), facts=facts)
-        why = "the manifest has none"
-        if wanted:
-            why = f"the cluster had been compacted to {wanted.compact_revision} by then"
-        if manifest.content is None:
-            raise Refusal(
-                f"{manifest.id} cannot be compared: it has no content digest, and HashKV cannot be used: {why}"
-            )
-        return BackupComparison(note=f"HashKV was not compared: {why}", facts=facts)
-
-    def _clear(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> NodeState:
-        trial = task.request.trial
-        seen = self._converge(task, ticket, tick, trial.look(), trial.remove)
+    def _clear(self, step: ProveStep) -> NodeState:
+        trial = step.task.request.trial
+        seen = self._converge(step, trial.look(), trial.remove)
         watch = CleanupWatch(trial)  # it removes the limits and the boot rules, so it has to end before the next one
-        self._converge(task, ticket, tick, watch.look(), watch.wait_for_end)
+        self._converge(step, watch.look(), watch.wait_for_end)
         return seen
-
-    def _remove(self, task: ProveStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        trial = task.request.trial
-        if trial.claim.file not in self._clear(task, ticket, tick).paths:
-            return  # an earlier attempt has removed everything and released the claim
-        host = self._host(task, ticket, trial.look())
-        require_success(host.do((*trial.forget(), trial.gone()), tick))
-        converge(host, trial.claim.release, 60, self.services.clock, tick)
-
-    def _mark(self, task: ProveStepInput, ticket: Ticket, _tick: Heartbeat) -> ProveResult:
-        request, manifest = task.request, self._manifest(task, ticket)
-        store = self.services.stores.at(request.store, ticket)
-        kind = MarkKind.QUARANTINED if task.differs else MarkKind.RESTORED
-        mark = Mark(manifest.directory, kind, self._now(), ticket.actor, ticket.operation, task.differs)
-        write_mark(store, date_after_overruled(store, mark), self.services.load_key())
-        index = self.services.read_backup_index(store, request.store, request.cluster)
-        return build_prove_result(task, get_newest_counting_id(index, self._find_untrusted(index.manifests, request)))
 
     def _look(self, task: ProveStepInput) -> Probe:
         request = task.request
         return request.trial.look() | Probe(spaces=(request.data_dir,), tools=(request.restore_tool,))
 
-    def _host(self, task: ProveStepInput, ticket: Ticket, look: Probe) -> RemoteNode:
-        return self.services.hosts.at(task.request.node, look, ticket)
+    def _host(self, step: ProveStep, look: Probe) -> RemoteNode:
+        return self.services.hosts.at(step.task.request.node, look, step.ticket)
 
     def _converge(
-        self,
-        task: ProveStepInput,
-        ticket: Ticket,
-        tick: Heartbeat,
-        look: Probe,
-        decide: Decide[NodeState, Command],
-        patience_s: float = 60,
+        self, step: ProveStep, look: Probe, decide: Decide[NodeState, Command], patience_s: float = 60
     ) -> NodeState:
-        return converge(self._host(task, ticket, look), decide, patience_s, self.services.clock, tick).seen
-
-    def _manifest(self, task: ProveStepInput, ticket: Ticket) -> Manifest:
-        return read_chosen_manifest(self.services.stores, task, ticket)
+        return step.converge_host(self._host(step, look), decide, patience_s).seen
 
     def _find_untrusted(self, manifests: tuple[Manifest, ...], request: ProveRequest) -> Mapping[str, str]:
         return self.services.find_untrusted(manifests, request.cluster, request.trust)
@@ -406,26 +401,11 @@ class SandboxActivities:
         return datetime.fromtimestamp(self.services.clock.time(), UTC)
 
 
-def run_guarded_step[T](
-    services: Services, task: ProveStepInput, ticket: Ticket, work: Callable[[ProveStepInput, Ticket, Heartbeat], T]
-) -> T:
-    """Run a step. On a member's node, the member is watched meanwhile."""
-    guard = MemberGuard(SandboxMembers(services, task.request, ticket))
-
-    def report_unless_ended(progress: str) -> None:
-        guard.raise_if_ended()
-        services.tick(progress)
-
-    with guard.guard_member():
-        result = work(task, ticket, report_unless_ended)
-    guard.raise_if_ended()
-    return result
-
-
-def read_chosen_manifest(stores: AuditedStores, task: ProveStepInput, ticket: Ticket) -> Manifest:
+def read_chosen_manifest(stores: AuditedStores, step: ProveStep) -> Manifest:
     """Read the manifest of the chosen backup. Refusal if it was replaced meanwhile."""
+    task = step.task
     key = task.chosen.manifest_key
-    text = read_small_object(stores.at(task.request.store, ticket), key)
+    text = read_small_object(stores.at(task.request.store, step.ticket), key)
     if hashlib.sha256(text).hexdigest() != task.chosen.manifest_sha256:
         raise Refusal(f"{key} was replaced after it was chosen", next=advise("snapshots ls", task.request.cluster))
     return parse_manifest(text, key)

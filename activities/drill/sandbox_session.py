@@ -8,10 +8,11 @@ from dataclasses import dataclass, replace
 
 from activities.drill.sandbox_api_server import ApiServerActivities, build_api_server
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
-from activities.drill.sandbox_programs import require_member_program
+from activities.drill.sandbox_programs import ProveStep, require_member_program
 from activities.drill.sandbox_restore import SandboxActivities
-from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import ignore_progress, start_deadline
 from activities.engine.services import Services
+from activities.engine.step_context import begin_step
 from activities.engine.step_tracker import StepTracker, track_nothing
 from quorate.advice import advise
 from quorate.backup.image_programs import API_SERVER
@@ -41,22 +42,19 @@ def build_session_ticket(task: ProveStepInput) -> Ticket:
     return Ticket(task.request.operation, task.turn, 1, task.step, task.request.actor)
 
 
-def ignore_progress(_: str) -> None:
-    """Drop the progress of a step: no workflow waits for heartbeats."""
-
-
 def retry_unreachable[T](clock: Clock, work: Callable[[], T], patience_s: float = PATIENCE_S) -> T:
-    """Run `work`, and run it again while a host or a store does not answer, as a workflow does."""
-    failed: float | None = None
-    while True:
-        try:
-            return work()
-        except QuorateError as error:
-            now = clock.monotonic()
-            failed = now if failed is None else failed
-            if not error.retryable or now - failed > patience_s:
-                raise
-            clock.sleep(PAUSE_S)
+    """Run `work`, and run it again while a host or a store does not answer, as a workflow does.
+
+    The time counts from the first failure, because the work itself may take much longer.
+    """
+    try:
+        return work()
+    except QuorateError as error:
+        if not error.retryable:
+            raise
+    deadline = start_deadline(clock, patience_s)
+    clock.sleep(PAUSE_S)
+    return deadline.retry(work, PAUSE_S, lambda error: error.retryable)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,12 +102,7 @@ class ServedBackup:
 
     def record(self, place: str, words: tuple[str, ...], act: Callable[[], int]) -> int:
         """Run `act` with a record in the audit trail, so that it says who has taken what."""
-        return AuditWriter(
-            self.services.journals(self.task.request.operation),
-            self.ticket or build_session_ticket(self.task),
-            place,
-            self.services.clock,
-        ).record_call(words, act)
+        return self.services.open_audit(self.ticket or build_session_ticket(self.task), place).record_call(words, act)
 
 
 def list_secrets(answer: ApiAnswer) -> tuple[str, ...]:
@@ -160,10 +153,10 @@ class SandboxSession:
                 self._claim(task)
             with self._keep_sandbox_alive(task):
                 self._start(task)
-                reading = self._next("read", task)
-                guard = MemberGuard(SandboxMembers(self.services, task.request, build_session_ticket(reading)))
+                reading = self._begin_step("read", task)
+                guard = MemberGuard(SandboxMembers(self.services, task.request, reading.ticket))
                 with guard.guard_member():
-                    yield ServedBackup(self.services, reading, guard)
+                    yield ServedBackup(self.services, reading.task, guard)
         except QuorateError as error:
             self._remove(task)
             if self.left:
@@ -174,28 +167,29 @@ class SandboxSession:
             raise
         self._remove(task)
 
-    def _next(self, step: str, task: ProveStepInput) -> ProveStepInput:
+    def _begin_step(self, name: str, task: ProveStepInput) -> ProveStep:
         """Give every attempt a turn of its own, so that the sandbox refuses late commands of an earlier one."""
         self.turn += 1
-        return replace(task, step=step, turn=self.turn)
+        task = replace(task, step=name, turn=self.turn)
+        return begin_step(self.services, task, build_session_ticket(task))
 
     def _run_step[T](
-        self, step: str, work: Callable[[ProveStepInput], T], task: ProveStepInput, patience_s: float = PATIENCE_S
+        self, name: str, work: Callable[[ProveStep], T], task: ProveStepInput, patience_s: float = PATIENCE_S
     ) -> T:
-        return retry_unreachable(self.services.clock, lambda: work(self._next(step, task)), patience_s)
+        return retry_unreachable(self.services.clock, lambda: work(self._begin_step(name, task)), patience_s)
 
     def _claim(self, task: ProveStepInput) -> None:
         """Claim the sandbox; wait while another operation has it, and name that operation."""
-        deadline, said = self.services.clock.monotonic() + BUSY_S, False
+        deadline, has_said = start_deadline(self.services.clock, BUSY_S), False
         while True:
             try:
                 return self._run_step("claim", self.sandbox.claim, task)
             except Busy as error:
-                if self.services.clock.monotonic() > deadline:
+                if deadline.is_over:
                     raise
-                if not said:
-                    self.say(f"waiting: {str(error).partition(';')[0]}")
-                said = True
+                if not has_said:
+                    self.say(f"waiting: {error.__cause__ or error}")  # the cause is without the remedy
+                has_said = True
                 self.services.clock.sleep(BUSY_POLL_S)
 
     def _start(self, task: ProveStepInput) -> None:
@@ -232,11 +226,14 @@ class SandboxSession:
 
     def _remove(self, task: ProveStepInput) -> None:
         """Remove everything, and wait for a command that was interrupted and still runs in the sandbox."""
-        # After a cancel, each report of progress would raise it again.
-        self.sandbox = replace(self.sandbox, services=replace(self.services, tick=ignore_progress))
+
+        def remove_silently(step: ProveStep) -> None:
+            # After a cancel, each report of progress would raise it again.
+            self.sandbox.remove(replace(step, tick=ignore_progress))
+
         try:
             with self.track_step("remove"):
-                self._run_step("remove", self.sandbox.remove, task, REMOVE_S)
+                self._run_step("remove", remove_silently, task, REMOVE_S)
         except Busy:
             return  # this session has not claimed it
         except QuorateError as error:

@@ -10,20 +10,17 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from temporalio import activity
-
 from activities.drill.own_checks import OwnCheckActivities
 from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
-from activities.drill.sandbox_session import build_session_ticket, ignore_progress
 from activities.drill.site_session import SiteSession
+from activities.engine.deadlines import ignore_progress
 from activities.engine.services import Services, read_uncached_index
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import StepContext, define_step
 from activities.site.bundle_opening import BundleOpener
 from quorate.backup.catalogue import Manifest
 from quorate.backup.recovery_kit import KIT_FILES_FOLDER, KIT_INVENTORY_FILE, Kit
 from quorate.backup.signers import TrustedSigners, read_signer
-from quorate.converge import Heartbeat
 from quorate.drill import site_listeners, site_proof
 from quorate.drill.site_listeners import SiteListeners
 from quorate.drill.site_proof import KitCluster
@@ -56,18 +53,12 @@ class SiteProofActivities:
     read_kit: ReadKit
     own_checks: OwnCheckActivities | None = None
 
-    @activity.defn(name="drill.prove_site", no_thread_cancel_exception=True)
-    def prove_site(self, task: DrillStepInput) -> SiteProofResult:
+    @define_step("drill.prove_site", has_receipt=False)
+    def prove_site(self, step: StepContext[DrillStepInput]) -> SiteProofResult:
         """Do all in one activity, because the keys in the bundle must not pass through Temporal."""
-        ticket = build_ticket(task)
-        return self.run_proof(task.request, ticket, self.services.tick, task.wanted)
-
-    def run_proof(
-        self, request: DrillRequest, ticket: Ticket, tick: Heartbeat, checks: tuple[str, ...] = ()
-    ) -> SiteProofResult:
-        proof, problem = SiteProof(replace(self.services, tick=tick), self.opener, request, ticket), ""
-        if checks and self.own_checks:
-            proof.run_checks = partial(self.own_checks.check_backup, names=checks, ticket=ticket)
+        proof, problem = SiteProof(self.services, self.opener, step.task.request, step.ticket), ""
+        if step.task.wanted and self.own_checks:
+            proof.run_checks = partial(self.own_checks.check_backup, names=step.task.wanted, ticket=step.ticket)
         with tempfile.TemporaryDirectory(prefix="quorate-kit-") as folder:
             try:
                 proof.prove_kit(proof.open_kit(self.read_kit, Path(folder)))
@@ -174,8 +165,8 @@ class SiteProof:
         services, token = self.services, laid.files.get(request.token_file)
         session = SiteSession(
             services,
-            SandboxActivities(services, build_session_ticket, etcd_flags=tuple(listeners.list_etcd_flags())),
-            ApiServerActivities(services, build_session_ticket, listeners.build_api_flags()),
+            SandboxActivities(services, etcd_flags=tuple(listeners.list_etcd_flags())),
+            ApiServerActivities(services, listeners.build_api_flags()),
             ignore_progress,
             listeners=listeners,
             token=(token and token.data) or b"",

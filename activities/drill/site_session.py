@@ -5,7 +5,8 @@ from dataclasses import dataclass, field, replace
 
 from activities.cluster.start_survey import decrypt_bootstrap
 from activities.drill.sandbox_api_server import run_for_output
-from activities.drill.sandbox_session import SandboxSession, build_session_ticket, retry_unreachable
+from activities.drill.sandbox_programs import ProveStep
+from activities.drill.sandbox_session import SandboxSession, retry_unreachable
 from quorate.distributions.bootstrap_data import parse_bootstrap_files
 from quorate.distributions.server_token import BOOTSTRAP_PREFIX, parse_token_password
 from quorate.drill.site_listeners import SiteListeners
@@ -60,7 +61,7 @@ class SiteSession(SandboxSession):
         return f"etcd answers with the new certificates on {ports}" if ports else "etcd has no certificates"
 
     def _open_bootstrap_data(self, task: ProveStepInput) -> str:
-        request, ticket = task.request, build_session_ticket(self._next("bootstrap", task))
+        request, ticket = task.request, self._begin_step("bootstrap", task).ticket
         answer = self.services.hosts.read_output(
             request.node, request.trial.build_range_query(BOOTSTRAP_PREFIX), ticket
         )
@@ -78,16 +79,16 @@ class SiteSession(SandboxSession):
         with_tls = f", and answers with TLS as {self.listeners.machine.host}" if handshake else ""
         self.observed["api"] = f"it has read {describe_counts(self.facts)}{with_tls}"
 
-    def _run_commands(self, step: str, task: ProveStepInput, commands: Iterable[Command]) -> None:
-        ticket = build_session_ticket(self._next(step, task))
-        host = self.services.hosts.at(task.request.node, task.request.trial.look(), ticket)
+    def _run_commands(self, name: str, task: ProveStepInput, commands: Iterable[Command]) -> None:
+        step = self._begin_step(name, task)
+        host = self.services.hosts.at(task.request.node, task.request.trial.look(), step.ticket)
         host.look()
         for command in commands:
-            run_for_output(host, command, self.services.tick)
+            run_for_output(host, command, step.tick)
 
-    def _next(self, step: str, task: ProveStepInput) -> ProveStepInput:
+    def _begin_step(self, name: str, task: ProveStepInput) -> ProveStep:
         """Name the steps apart from those of a drill, or its report would show `lay` and `watch` as a fault."""
-        return super()._next(f"sandbox-{step}", task)
+        return super()._begin_step(f"sandbox-{name}", task)
 
     def _remove(self, task: ProveStepInput) -> None:
         if self.is_reached:

@@ -66,6 +66,16 @@ class AuditWriter:
         ticket = self.ticket
         return AuditedAct(ticket.operation, ticket.step, self.place, argv, ticket.actor, ticket.turn, ticket.attempt)
 
+    def record_run(self, argv: tuple[str, ...], run: Callable[[], tuple[int, str]]) -> None:
+        """Record and time work of this process, which returns its exit code and its output."""
+
+        def act() -> ActRun:
+            started_at = self.clock.time()
+            exit_code, output = run()
+            return ActRun(argv[0], exit_code, output, started_at, self.clock.time() - started_at)
+
+        self.record_command(argv, act)
+
     def record_call[T](self, argv: tuple[str, ...], call: Callable[[], T]) -> T:
         """Record a call of an API, which has an answer instead of an exit code."""
         answers: list[T] = []

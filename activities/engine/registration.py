@@ -1,10 +1,17 @@
-"""Collect the activities that a worker registers on its queue."""
+"""Define activities, and collect those that a worker registers on its queue."""
 
 import inspect
 from collections.abc import Callable
 from typing import Any
 
+from temporalio import activity
+
 Activities = list[Callable[..., Any]]
+
+
+def define_activity[F: Callable[..., Any]](name: str) -> Callable[[F], F]:
+    """Define an activity by its name for Temporal. A cancel takes effect between actions, never within one."""
+    return activity.defn(name=name, no_thread_cancel_exception=True)
 
 
 def collect_activities(*sources: object) -> Activities:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, OpenJournal
+from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, AuditWriter, OpenJournal
 from activities.engine.undelivered_files import UndeliveredFiles
 from activities.links import MeasuredLinks
 from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index
@@ -28,6 +28,7 @@ from quorate.ports import (
     RemoteNodes,
     SignatureVerifier,
 )
+from quorate.remote.command import Ticket
 
 DEFAULT_FOLD_DIRECTORY = Path("/var/tmp")  # noqa: S108 - the file has no name, and is encrypted
 
@@ -69,6 +70,10 @@ class Services:
     ) -> Mapping[str, str]:
         """Say by id why a backup is not trusted. `trust` is that of a request."""
         return find_untrusted_backups(manifests, replace(self.find_signers(cluster), trust=trust))
+
+    def open_audit(self, ticket: Ticket, place: str) -> AuditWriter:
+        """Open the audit trail for actions that no audited port records, such as those through an API server."""
+        return AuditWriter(self.journals(ticket.operation), ticket, place, self.clock)
 
     def store_or_defer(self, work: Callable[[Services], dict[str, str]]) -> dict[str, str]:
         """Run work that stores something, and return the facts of its receipt.

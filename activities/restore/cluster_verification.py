@@ -6,14 +6,14 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 
-from temporalio import activity
-
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect
 from activities.engine.audited import AuditedEtcds
+from activities.engine.deadlines import Deadline
 from activities.engine.services import Services
-from activities.restore.node_activities import NodeActivities, build_node_ticket
+from activities.engine.step_context import ClusterStep, Facts, define_step
+from activities.restore.node_activities import NodeActivities
 from activities.streams.pipeline import run_both
 from quorate.advice import advise
 from quorate.converge import ActRun, Receipt, require_success
@@ -56,41 +56,39 @@ class ClusterActivities:
     services: Services
     tunnels: Tunnels
 
-    @activity.defn(name="nodes.same", no_thread_cancel_exception=True)
-    def same(self, task: ClusterStepInput) -> Receipt:
+    @define_step("nodes.same")
+    def same(self, step: ClusterStep) -> Facts:
         """Check that every node has staged the same content, because etcd itself would never notice a difference.
 
         The bytes may differ: bbolt's freelist is a Go map, so the choice between two free spans that fit varies (seen
         on etcd 3.6.14 with a fragmented db: 1 of 12 restores of one file had another sha256, all 12 had one hash).
         """
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        task = step.task
         with AttemptThreads(len(task.shares)) as pool:
-            digests = pool.map(partial(self._read_digest, build_node_ticket(task)), task.shares)
+            digests = pool.map(partial(self._read_digest, step), task.shares)
         staged = {node_plan.node.name: digest for node_plan, digest in zip(task.shares, digests, strict=True)}
-        staged |= run_for_each(list_undecided_nodes(staged), partial(self._read_status_digest, task))
+        staged |= run_for_each(list_undecided_nodes(staged), partial(self._read_status_digest, step))
         if wrong := find_content_mismatch(staged):
             raise Corrupt(f"the nodes staged different content: {wrong}; nothing was stopped")
-        if task.mark and (late := find_overtaken_mark(task.mark, self._highest(task))):
+        if task.mark and (late := find_overtaken_mark(task.mark, self._highest(step))):
             raise Refusal(f"{late}; nothing was stopped", next=advise("plan", "restore", task.cluster))
-        facts = StagedData(next(iter(staged.values()))).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+        return StagedData(next(iter(staged.values()))).encode()
 
-    @activity.defn(name="members.verify", no_thread_cancel_exception=True)
-    def verify(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.verify")
+    def verify(self, step: ClusterStep) -> Receipt:
         """Verify the cluster's identity, its keys, a write through every member, and one hash of all members."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
-        end, silent_since, ran = began + task.patience_s, math.inf, tuple[ActRun, ...]()
+        end, silent_since, ran = step.start_deadline(step.task.patience_s), math.inf, tuple[ActRun, ...]()
         while True:
             try:
-                with self._all(task) as etcds:
-                    facts = ClusterVerification(task, etcds, self, end).verify().encode()
-                return Receipt(ran, started, self.services.clock.monotonic() - began, facts)
+                with self._all(step) as etcds:
+                    facts = ClusterVerification(step, etcds, end).verify().encode()
+                return step.build_receipt(ran, facts)
             except Unreachable:
-                silent_since = min(silent_since, now := self.services.clock.monotonic())
-                if now >= min(end, silent_since + SILENT_S):
+                silent_since = min(silent_since, now := step.clock.monotonic())
+                if now >= min(end.at, silent_since + SILENT_S):
                     raise
-            ran += self._start_stopped_members(task)
-            self.services.clock.sleep(POLL_S)
+            ran += self._start_stopped_members(step.task)
+            step.clock.sleep(POLL_S)
 
     def _start_stopped_members(self, task: ClusterStepInput) -> tuple[ActRun, ...]:
         """Repeat the start, which does nothing where etcd runs. Its error names the node and the reason."""
@@ -104,58 +102,45 @@ class ClusterActivities:
 
         return tuple(act for receipt in run_for_each(starts, start_member).values() for act in receipt.ran)
 
-    def _read_digest(self, ticket: Ticket, node_plan: NodePlan) -> str:
-        data = node_plan.get_data_dir(ticket.operation)
-        seen = self.services.hosts.at(node_plan.node, data.look(), ticket).look()
+    def _read_digest(self, step: ClusterStep, node_plan: NodePlan) -> str:
+        data = node_plan.get_data_dir(step.task.operation)
+        seen = self.services.hosts.at(node_plan.node, data.look(), step.ticket).look()
         return seen.texts.get(data.digest, "")
 
-    def _read_status_digest(self, task: ClusterStepInput, name: str) -> str:
+    def _read_status_digest(self, step: ClusterStep, name: str) -> str:
         """Replace the checksum of a node's staged database by its status."""
-        node_plan = next(each for each in task.shares if each.node.name == name)
-        data, tool = node_plan.get_data_dir(task.operation), node_plan.get_restore_tool_path(task.operation)
-        host = self.services.hosts.at(node_plan.node, data.look(), build_node_ticket(task))
+        node_plan = next(each for each in step.task.shares if each.node.name == name)
+        data, tool = node_plan.get_data_dir(step.task.operation), node_plan.get_restore_tool_path(step.task.operation)
+        host = self.services.hosts.at(node_plan.node, data.look(), step.ticket)
         command = build_digest_command(tool, f"{data.member}/snap/db", data.digest, is_examined=False)
-        done = require_success(host.do((command,), self.services.tick))
+        done = require_success(host.do((command,), step.tick))
         return (done.seen or host.look()).texts.get(data.digest, "")
 
-    def _highest(self, task: ClusterStepInput) -> int:
+    def _highest(self, step: ClusterStep) -> int:
         """Return the highest revision that any member reports."""
-        seen = read_member_states(self.services.etcds, task.shares, build_node_ticket(task))
+        seen = read_member_states(self.services.etcds, step.task.shares, step.ticket)
         return max((each.revision for _, each in seen if isinstance(each, EtcdStatus)), default=0)
 
     @contextmanager
-    def _all(self, task: ClusterStepInput) -> Iterator[dict[str, EtcdClient]]:
+    def _all(self, step: ClusterStep) -> Iterator[dict[str, EtcdClient]]:
+        task, ticket = step.task, step.ticket
         with ExitStack() as stack:
-            ticket = build_node_ticket(task)
             tunnels = {each.member: tunnel_or_connect(self.tunnels, each.node, each.target) for each in task.shares}
             dialled = run_for_each(tunnels, lambda name: stack.enter_context(tunnels[name]))
             yield {name: stack.enter_context(self.services.etcds.at(each, ticket)) for name, each in dialled.items()}
-
-    def until[T](self, deadline: float, ask: Callable[[], T]) -> T:
-        """Repeat the request until it succeeds: a cluster may have no leader yet."""
-        while True:
-            try:
-                return ask()
-            except Unreachable:
-                if self.services.clock.monotonic() >= deadline:
-                    raise
-                self.services.tick("waiting for etcd to answer")
-                self.services.clock.sleep(POLL_S)
 
 
 @dataclass(frozen=True)
 class ClusterVerification:
     """Checks of a restored cluster, in the order of `verify`. After a failed check the later ones mean nothing."""
 
-    task: ClusterStepInput
+    step: ClusterStep
     etcds: Mapping[str, EtcdClient]
-    members: ClusterActivities
-    end: float
+    end: Deadline
 
     @property
-    def deadline(self) -> float:
-        """When a silent etcd ends this round of checks. After a reboot, its tunnel would stay dead."""
-        return min(self.end, self.members.services.clock.monotonic() + RECONNECT_S)
+    def task(self) -> ClusterStepInput:
+        return self.step.task
 
     @property
     def canary(self) -> str:
@@ -168,7 +153,7 @@ class ClusterVerification:
         }
         with AttemptThreads(1, "revision") as pool:
             served = pool.submit(try_asking, self._any().linearizable_revision)
-            seen = self.members.until(self.deadline, lambda: run_for_each(self.etcds, self._read_status))
+            seen = self._retry(lambda: run_for_each(self.etcds, lambda name: self.etcds[name].look()))
         require_condition("this is not the restored cluster", find_wrong_identity(seen, ids))
         armed = any(etcd.alarms for etcd in seen.values())
         disarmed = self._any().disarm() if armed else ()
@@ -216,8 +201,13 @@ class ClusterVerification:
         require_condition("keys are missing", find_missing_keys(self.task.snapshot.keys, keys))
         return ""
 
-    def _read_status(self, name: str) -> EtcdStatus:
-        return self.etcds[name].look()
+    def _retry[T](self, ask: Callable[[], T]) -> T:
+        """Repeat the request, because a cluster may have no leader yet.
+
+        A silent etcd soon ends this round of checks: after a reboot, its tunnel would stay dead.
+        """
+        deadline = self.step.start_deadline(min(self.end.left_s, RECONNECT_S))
+        return deadline.retry(ask, POLL_S, lambda error: isinstance(error, Unreachable), "waiting for etcd to answer")
 
     def _any(self) -> EtcdClient:
         return next(iter(self.etcds.values()))
@@ -229,13 +219,13 @@ class ClusterVerification:
         mark an earlier attempt has compacted; then count the present keys without the canary.
         """
         if isinstance(served, NoAnswer):
-            served = self.members.until(self.deadline, self._any().linearizable_revision)
+            served = self._retry(self._any().linearizable_revision)
         if 0 < self.task.mark < served:
-            return self.members.until(self.deadline, lambda: self._any().delete(self.canary))
+            return self._retry(lambda: self._any().delete(self.canary))
         return min(self.task.snapshot.revision + self.task.bump, served)
 
     def _count(self, prefix: str, revision: int) -> int:
-        return self.members.until(self.deadline, lambda: self._any().count(prefix, revision))
+        return self._retry(lambda: self._any().count(prefix, revision))
 
     def _pass_mark(self) -> None:
         """Advance the revision above the mark and compact, like a bump with `--mark-compacted`.
@@ -243,13 +233,13 @@ class ClusterVerification:
         No revision is served twice, and old watches end with an error.
         """
         etcd = self._any()
-        passed = self.members.until(self.deadline, lambda: etcd.advance(self.canary, self.task.mark, self._tick))
-        self.members.until(self.deadline, lambda: etcd.compact(passed))
+        passed = self._retry(lambda: etcd.advance(self.canary, self.task.mark, self._tick))
+        self._retry(lambda: etcd.compact(passed))
 
     def _tick(self, said: str) -> None:
-        if self.members.services.clock.monotonic() >= self.end:
+        if self.end.is_over:
             raise DidNotConverge(f"the time limit of this step was reached at {said}; a retry continues from there")
-        self.members.services.tick(said)
+        self.step.tick(said)
 
     def _write(self, name: str) -> tuple[int, float]:
         """Put a key through a member; return the revision and the time.
@@ -257,8 +247,8 @@ class ClusterVerification:
         The key stays until the hashes are compared. Without any key etcd also hashes what a compaction has yet to
         remove, and members differ in that (seen on 3.4.23).
         """
-        revision = self.members.until(self.deadline, partial(self.etcds[name].put, self.canary, name.encode()))
-        return revision, self.members.services.clock.time()
+        revision = self._retry(partial(self.etcds[name].put, self.canary, name.encode()))
+        return revision, self.step.clock.time()
 
     def _read_back(self, last_writer: str) -> None:
         for name, value in run_for_each(self.etcds, lambda name: self.etcds[name].get(self.canary)).items():
@@ -267,7 +257,7 @@ class ClusterVerification:
 
     def _hashes(self, order: tuple[str, ...], revision: int) -> dict[str, HashKV]:
         """Request the hashes at once if clients are blocked, else in turn: each blocks its member's writes."""
-        self.members.services.tick("comparing hashes")
+        self.step.tick("comparing hashes")
         shut = all(node_plan.clients.firewall for node_plan in self.task.shares)
         with AttemptThreads(len(self.etcds) if shut else 1, "hash") as pool:
             asked = {name: pool.submit(self.etcds[name].hash_kv, revision) for name in order}

@@ -13,14 +13,12 @@ from dataclasses import dataclass
 from functools import partial
 from urllib.parse import urlsplit
 
-from temporalio import activity
-
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import Deadline
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket
-from quorate.converge import Receipt
+from activities.engine.step_context import ClusterStep, Facts, define_step
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import ApiVerification
 from quorate.errors import DidNotConverge, Forbidden, QuorateError, Refusal, Unreachable
@@ -42,59 +40,59 @@ class ControlPlaneActivities:
     apis: ForwardedApis
     blame_s: float = BLAME_S
 
-    @activity.defn(name="kubernetes.verify", no_thread_cancel_exception=True)
-    def verify(self, task: ClusterStepInput) -> Receipt:
+    @define_step("kubernetes.verify")
+    def verify(self, step: ClusterStep) -> Facts:
         """Check that every API server is ready and writes a Lease, and that each controller has a new lease."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        deadline = step.start_deadline(step.task.patience_s)
         with ExitStack() as stack:
-            facts = self._verify(task, self._at(task, stack), began + task.patience_s).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+            return self._verify(step, self._at(step.task, stack), deadline).encode()
 
-    @activity.defn(name="kubernetes.ready", no_thread_cancel_exception=True)
-    def ready(self, task: ClusterStepInput) -> Receipt:
+    @define_step("kubernetes.ready")
+    def ready(self, step: ClusterStep) -> Facts:
         """Check that every API server of the plan is ready and writes a Lease."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        deadline = step.start_deadline(step.task.patience_s)
         with ExitStack() as stack:
-            serving = self._serving(task, self._at(task, stack), began + task.patience_s)
-            written = [self.services.clock.time() for _ in serving]
-        facts = ApiVerification(first_write=min(written, default=None)).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+            written = [step.clock.time() for _ in self._serving(step, self._at(step.task, stack), deadline)]
+        return ApiVerification(first_write=min(written, default=None)).encode()
 
-    @activity.defn(name=virtual_address.ADDRESS_STEP.verb, no_thread_cancel_exception=True)
-    def find_address(self, task: ClusterStepInput) -> dict[str, str]:
+    @define_step(virtual_address.ADDRESS_STEP.verb, has_receipt=False)
+    def find_address(self, step: ClusterStep) -> dict[str, str]:
         """Return the virtual address by the member whose node has it now. A silent node is passed over."""
-        node_plans = {each.member: each for each in task.shares}
+        node_plans = {each.member: each for each in step.task.shares}
 
         def read_address(name: str) -> str:
-            query = virtual_address.build_address_query(node_plans[name], task.api_urls)
+            query = virtual_address.build_address_query(node_plans[name], step.task.api_urls)
             output = b"".join(self.services.hosts.read(node_plans[name].node, query))
             return virtual_address.parse_virtual_address(output.decode(errors="replace"))
 
-        answers = ask_all(node_plans, read_address, task.patience_s)
+        answers = ask_all(node_plans, read_address, step.task.patience_s)
         return {name: each for name, each in answers.items() if isinstance(each, str) and each}
 
     def _at(self, task: ClusterStepInput, stack: ExitStack) -> dict[str, ApiServerClient]:
         nodes = [node_plan.node for node_plan in task.shares]
         return {url: stack.enter_context(self.apis.at(task.kubeconfig, url, nodes)) for url in task.api_urls}
 
-    def _verify(self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float) -> ApiVerification:
+    def _verify(self, step: ClusterStep, apis: dict[str, ApiServerClient], deadline: Deadline) -> ApiVerification:
+        task = step.task
         taken = list_leases(task)
         restored = task.snapshot.revision + task.bump
         written: list[float] = []
-        for api in self._serving(task, apis, deadline):
-            written.append(self.services.clock.time())
+        for api in self._serving(step, apis, deadline):
+            written.append(step.clock.time())
             for each in taken if len(written) == 1 else ():
-                free = partial(self._free, task, api, each.lease, restored)
-                self._until(deadline, f"{each.role} keeps its old lease", free)
+                free = partial(self._free, step, api, each.lease, restored)
+                retry_request(deadline, f"{each.role} keeps its old lease", free)
         one = next(iter(apis.values()))
         for each in taken:
-            with self._quoting(task, each.role):
-                if each.certain or self._until(deadline, "its leases cannot be read", partial(one.lease, each.lease)):
+            with self._quoting(step, each.role):
+                if each.certain or retry_request(
+                    deadline, "its leases cannot be read", partial(one.lease, each.lease)
+                ):
                     held = partial(require_lease_taken, one, each.lease, restored)
-                    self._until(deadline, f"{each.role} has no lease", held)
-        nodes = self._until(deadline, "its nodes cannot be listed", one.nodes)
+                    retry_request(deadline, f"{each.role} has no lease", held)
+        nodes = retry_request(deadline, "its nodes cannot be listed", one.nodes)
         # Unreadable Secrets are only reported, because the cluster is restored all the same.
-        secrets = self._until(deadline, "its Secrets cannot be listed", one.unreadable_secrets)
+        secrets = retry_request(deadline, "its Secrets cannot be listed", one.unreadable_secrets)
         others = list_other_nodes(task, nodes)
         retired = [each.name for each in others if {each.name, *each.addresses} & set(task.former_hosts)]
         workers = [each.name for each in others if each.name not in retired]
@@ -108,16 +106,16 @@ class ControlPlaneActivities:
         )
 
     def _serving(
-        self, task: ClusterStepInput, apis: dict[str, ApiServerClient], deadline: float
+        self, step: ClusterStep, apis: dict[str, ApiServerClient], deadline: Deadline
     ) -> Iterator[ApiServerClient]:
         """Yield each API server as soon as it is ready and has accepted a write."""
-        left, began = dict(apis), self.services.clock.monotonic()
+        left, blame = dict(apis), step.start_deadline(self.blame_s)
         while left:
             silent: dict[str, Unreachable] = {}
             for url, api in tuple(left.items()):
                 try:
                     api.ready()
-                    self._write(task, url, api)
+                    write_canary_lease(api, self.services.open_audit(step.ticket, url))
                 except Unreachable as error:
                     silent[url] = error
                 else:
@@ -125,67 +123,60 @@ class ControlPlaneActivities:
                     yield api
             if silent:
                 first, why = next(iter(silent.items()))
-                if self.services.clock.monotonic() - began >= self.blame_s:
+                if blame.is_over:
                     check_readable_secrets(left[first])
-                with self._quoting(task, API_SERVER_PROGRAM, first):
-                    self._wait(deadline, "; ".join(f"{url} is not ready" for url in silent), why)
-
-    def _wait(self, deadline: float, what: str, error: Unreachable) -> None:
-        if self.services.clock.monotonic() >= deadline or not error.retryable:
-            raise DidNotConverge(f"{what}: {error}{explain_forbidden(error)}") from error
-        self.services.tick(what)
-        self.services.clock.sleep(POLL_S)
+                with self._quoting(step, API_SERVER_PROGRAM, first):
+                    pause_after_error(deadline, "; ".join(f"{url} is not ready" for url in silent), why)
 
     @contextmanager
-    def _quoting(self, task: ClusterStepInput, role: str, url: str = "") -> Iterator[None]:
+    def _quoting(self, step: ClusterStep, role: str, url: str = "") -> Iterator[None]:
         """Add the process's own log message to an error, from the node of the URL or the first node."""
         try:
             yield
         except DidNotConverge as error:
-            said = self._complaint(task, role, urlsplit(url).hostname or "")
+            said = self._complaint(step, role, urlsplit(url).hostname or "")
             raise DidNotConverge(f"{error}{said}") from error
 
-    def _complaint(self, task: ClusterStepInput, role: str, host: str) -> str:
-        node_plan = next((each for each in task.shares if each.node.host == host), task.shares[0])
+    def _complaint(self, step: ClusterStep, role: str, host: str) -> str:
+        node_plan = next((each for each in step.task.shares if each.node.host == host), step.task.shares[0])
         shared_unit = node_plan.etcd if node_plan.etcd.runs_control_plane else None
         unit = next((each for each in node_plan.control if each.role == role), shared_unit)
         if unit is None:
             return ""
         try:
-            said = self.services.hosts.process_output(
-                node_plan.node, build_error_query(unit), build_node_ticket(task), b"".join
-            )
+            said = self.services.hosts.process_output(node_plan.node, build_error_query(unit), step.ticket, b"".join)
         except QuorateError:
             return ""  # the error is still useful without the log
         line = choose_cause_line(said.decode(errors="replace"))
         return f"; the log of {role} on {node_plan.node.name} says: {line}" if line else ""
 
-    def _write(self, task: ClusterStepInput, url: str, api: ApiServerClient) -> None:
-        pen = AuditWriter(self.services.journals(task.operation), build_node_ticket(task), url, self.services.clock)
-        pen.record_call(
-            ("lease", "kube-system/quorate-canary"), lambda: api.write_lease("quorate-canary", task.operation)
-        )
-
-    def _free(self, task: ClusterStepInput, api: ApiServerClient, name: str, restored: int) -> None:
+    def _free(self, step: ClusterStep, api: ApiServerClient, name: str, restored: int) -> None:
         """Release an old lease. Its holder was stopped, so waiting 15 s for its expiry is unnecessary."""
         lease = api.lease(name)
         if lease and is_stale(lease, restored):
-            pen = AuditWriter(
-                self.services.journals(task.operation),
-                build_node_ticket(task),
-                next(iter(task.api_urls)),
-                self.services.clock,
-            )
+            pen = self.services.open_audit(step.ticket, next(iter(step.task.api_urls)))
             pen.record_call(
                 ("lease", "free", name if "/" in name else f"kube-system/{name}"), lambda: api.free(name, lease)
             )
 
-    def _until[T](self, deadline: float, what: str, ask: Callable[[], T]) -> T:
-        while True:
-            try:
-                return ask()
-            except Unreachable as error:
-                self._wait(deadline, what, error)
+
+def pause_after_error(deadline: Deadline, what: str, error: Unreachable) -> None:
+    if deadline.is_over or not error.retryable:
+        raise DidNotConverge(f"{what}: {error}{explain_forbidden(error)}") from error
+    deadline.pause(what, POLL_S)
+
+
+def retry_request[T](deadline: Deadline, what: str, ask: Callable[[], T]) -> T:
+    while True:
+        try:
+            return ask()
+        except Unreachable as error:
+            pause_after_error(deadline, what, error)
+
+
+def write_canary_lease(api: ApiServerClient, audit: AuditWriter) -> None:
+    write = partial(api.write_lease, "quorate-canary", audit.ticket.operation)
+    audit.record_call(("lease", "kube-system/quorate-canary"), write)
 
 
 def list_leases(task: ClusterStepInput) -> tuple[LeaderElection, ...]:

@@ -8,8 +8,9 @@ from activities.attempt import AttemptThreads
 from activities.cluster.outage_survey import build_database_reader, read_log_end
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
+from activities.engine.step_context import ClusterStep, Facts, NodeStep, define_step
 from activities.restore.cluster_verification import run_for_each
-from activities.restore.node_activities import NodeActivities, build_node_ticket, build_restored, define_activity
+from activities.restore.node_activities import NodeActivities, build_restored
 from activities.restore.quorum_watch import QuorumWatch
 from activities.streams.pipeline import run_both
 from quorate.converge import ActRun, Receipt, RemainingActs, require_success
@@ -17,7 +18,7 @@ from quorate.database.last_revision import read_consistent_index
 from quorate.database.wal import LogPosition
 from quorate.engine.approved_plan import NodePlan, SnapshotRef
 from quorate.engine.first_member import LastAnswer
-from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_input import NodeStepInput
 from quorate.engine.step_results import SourceAnswer, TakenSnapshot
 from quorate.errors import CommandFailed, Corrupt, DidNotConverge, NoAnswer, Refusal
 from quorate.etcd.members import get_minor_version
@@ -36,27 +37,26 @@ class FirstMemberActivities:
     services: Services
     nodes: NodeActivities
 
-    @define_activity("members.ask")
-    def ask_source(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.ask")
+    def ask_source(self, step: ClusterStep) -> Facts:
         """Note how far the member's data goes, and how many keys it has. A member that is silent has no answer."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        task = step.task
 
         def read_answer() -> LastAnswer:
             assert task.source, "this step exists only in a plan with a source"
             target = task.get_node_plan(task.source.member).target
-            with self.services.etcds.at(target, build_node_ticket(task)) as etcd:
+            with self.services.etcds.at(target, step.ticket) as etcd:
                 status = etcd.look()
                 return LastAnswer(status.revision, status.raft_applied, etcd.count("", status.revision))
 
         # A member cannot check a password while it has no leader.
         answer = try_asking(read_answer) if task.last_answer and not task.shares[0].target.user else None
-        facts = SourceAnswer(None if isinstance(answer, NoAnswer) else answer).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+        return SourceAnswer(None if isinstance(answer, NoAnswer) else answer).encode()
 
-    @define_activity("members.read_logs")
-    def read_logs(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.read_logs")
+    def read_logs(self, step: ClusterStep) -> Facts:
         """Find the stopped members that have writes which the plan has not seen."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        task = step.task
         node_plans = {each.member: each for each in task.shares}
 
         def read_log(name: str) -> LogPosition | None:
@@ -68,23 +68,22 @@ class FirstMemberActivities:
                 return None  # it has no log
 
         stopped = {name: each for name, each in run_for_each(node_plans, read_log).items() if each}
-        facts = AdvancedLogs(describe_advanced_logs(task.log_positions, stopped) or None).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+        return AdvancedLogs(describe_advanced_logs(task.log_positions, stopped) or None).encode()
 
-    @define_activity("members.await_quorum")
-    def await_quorum(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.await_quorum")
+    def await_quorum(self, step: ClusterStep) -> Receipt:
         """Raise DidNotConverge unless the voters serve, at the latest after an election."""
-        started, watch = self.services.clock.time(), QuorumWatch(self.services, task.voters, build_node_ticket(task))
+        watch = QuorumWatch(self.services, step.task.voters, step.ticket)
         while not watch.ask_voters(ELECTION_S):
-            self.services.clock.sleep(POLL_S)
-        return Receipt(started=started)
+            step.clock.sleep(POLL_S)
+        return Receipt(started=step.started)
 
-    @define_activity("nodes.stage_own")
-    def stage_own(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.stage_own")
+    def stage_own(self, step: NodeStep) -> Receipt:
         """Restore the stopped member's database. If it lacks committed entries, etcd first replays a copy."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        task = step.task
         data, path, ran = task.data_dir, task.share.database, tuple[ActRun, ...]()
-        host = self.nodes.open_node(task, data.look() | task.data_replay.look() | Probe(paths=(path,)))
+        host = self.nodes.open_node(step, data.look() | task.data_replay.look() | Probe(paths=(path,)))
         with AttemptThreads(1) as pool:
             positions, seen = pool.submit(self._read_positions, task), host.look()
         data.require_surveyed_data(seen, task.share.data_inode)  # a missing file must not count as a damaged one
@@ -96,50 +95,52 @@ class FirstMemberActivities:
         database = OwnDatabase(path, seen.paths[path].size_bytes, data)
         if not database.is_staged(seen):
             if build_removal(task, seen, 0.0):
-                seen = self.nodes.converge_node(task, host, partial(build_removal, task)).seen
+                seen = self.nodes.converge_node(step, host, partial(build_removal, task)).seen
             if index < log.commit:
-                database = replace(database, path=self._replay(task, host, log))
-            done = host.do(database.build_restore(build_restored(task), seen), self.services.tick)
+                database = replace(database, path=self._replay(step, host, log))
+            done = host.do(database.build_restore(build_restored(task), seen), step.tick)
             if damage := find_damage(done.ran[-1], task.share.node.name, task.data_replay.scratch.source):
                 raise damage
             ran, seen = require_success(done).ran, done.seen or host.look()
         if task.data_replay.forget(seen, 0.0):
-            seen = self.nodes.converge_node(task, host, task.data_replay.forget).seen
+            seen = self.nodes.converge_node(step, host, task.data_replay.forget).seen
         if not database.is_staged(seen):
             raise DidNotConverge(f"{path} was not restored, because a file or the claim is missing")
-        snapshot = describe_own_data(task, database, seen, max(index, log.commit), started)
-        return Receipt(ran, started, self.services.clock.monotonic() - began, TakenSnapshot(snapshot).encode())
+        snapshot = describe_own_data(task, database, seen, max(index, log.commit), step.started)
+        return step.build_receipt(ran, TakenSnapshot(snapshot).encode())
 
-    @define_activity("nodes.discard_own")
-    def discard_own(self, task: NodeStepInput) -> Receipt:
-        host = self.nodes.open_node(task, task.data_dir.look() | task.data_replay.look())
-        return self.nodes.converge_node(task, host, partial(build_removal, task)).receipt
+    @define_step("nodes.discard_own")
+    def discard_own(self, step: NodeStep) -> Receipt:
+        host = self.nodes.open_node(step, step.task.data_dir.look() | step.task.data_replay.look())
+        return self.nodes.converge_node(step, host, partial(build_removal, step.task)).receipt
 
-    @define_activity("nodes.stop_join")
-    def stop_join(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.stop_join")
+    def stop_join(self, step: NodeStep) -> Receipt:
         """Stop the etcd of a join, which has the ports of the member. A later attempt continues with its data."""
-        joining = task.member_join
-        host = self.nodes.open_node(task, joining.look())
-        return self.nodes.converge_node(task, host, lambda seen, _: joining.stop(seen)).receipt
+        joining = step.task.member_join
+        host = self.nodes.open_node(step, joining.look())
+        return self.nodes.converge_node(step, host, lambda seen, _: joining.stop(seen)).receipt
 
-    @define_activity("nodes.leave_out")
-    def leave_out(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.leave_out")
+    def leave_out(self, step: NodeStep) -> Receipt:
         """Fence a node whose join a person has skipped, leave it without live data, and release it."""
+        task = step.task
         joining, units, data = task.member_join, task.all_services, task.data_dir
 
         def leave_out(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             stop = joining.stop(seen) or units.fence(seen, waited_s)
             return stop or joining.trial.end(seen) or data.withdraw(seen)
 
-        host = self.nodes.open_node(task, joining.look() | joining.trial.look() | units.look())
-        receipt = self.nodes.converge_node(task, host, leave_out).receipt
-        self.nodes.unequip(task)
-        self.nodes.release(task)
+        host = self.nodes.open_node(step, joining.look() | joining.trial.look() | units.look())
+        receipt = self.nodes.converge_node(step, host, leave_out).receipt
+        self.nodes.unequip(step)
+        self.nodes.release(step)
         return receipt
 
-    @define_activity("nodes.unlist_skipped")
-    def unlist_skipped(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.unlist_skipped")
+    def unlist_skipped(self, step: NodeStep) -> Receipt:
         """Find the files that name a skipped member, and remove it there. A running API server keeps its list."""
+        task = step.task
         found = self.services.hosts.survey(task.share.node, Probe(mentions=task.share.unlists)).mentions
         return self.nodes.unlist(replace(task, share=replace(task.share, unlists=tuple(sorted(found)))))
 
@@ -156,10 +157,11 @@ class FirstMemberActivities:
         except Corrupt as error:
             raise Corrupt(f"{task.share.node.name}: the data in {database} is damaged: {error}") from error
 
-    def _replay(self, task: NodeStepInput, host: RemoteNode, log: LogPosition) -> str:
+    def _replay(self, step: NodeStep, host: RemoteNode, log: LogPosition) -> str:
         """Let etcd apply the log to a copy, and stop it cleanly. Return the database of the copy."""
-        self.nodes.replay(task)
-        require_success(host.do((task.data_replay.build_stop(),), self.services.tick))
+        task = step.task
+        self.nodes.replay(step)
+        require_success(host.do((task.data_replay.build_stop(),), step.tick))
         database = f"{task.data_replay.copy}/member/snap/db"
         # etcd 3.4 does not save the index of an entry that changes no record, not even when it stops.
         saves_index = get_minor_version(task.snapshot.etcd_version) != "3.4"

@@ -8,6 +8,7 @@ from activities.attempt import get_attempt
 from activities.cluster.outage_survey import build_database_reader
 from activities.cluster.queries import ask_all
 from activities.continuous.fold_file import open_database_copy
+from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
 from quorate.continuous.fold_index import KEY_BUCKET, TICK_STEPS
 from quorate.database.bbolt import read_meta_page
@@ -72,11 +73,11 @@ def read_kept_keys(services: Services, task: ClusterStepInput, database: KeptDat
     sent_bytes = database.size_bytes * (compression if link.is_slower_than_gzip else 1)
     if (transfer_s := link.compute_transfer_s(sent_bytes)) > TRANSFER_S:
         raise Failed(f"{subject} was not read, because it would occupy the link for {transfer_s:.0f} s")
-    deadline = services.clock.monotonic() + READ_S
+    deadline = start_deadline(services.clock, READ_S)
 
     def note_progress() -> None:
         services.tick(f"reading {subject}")
-        if services.clock.monotonic() > deadline:
+        if deadline.is_over:
             raise Failed(f"{subject} took longer than {READ_S:.0f} s to read")
 
     def fetch_database() -> Iterator[bytes]:

@@ -10,19 +10,17 @@ Only names are saved, because the values would be a second copy of every Secret.
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from temporalio import activity
-
 from activities.attempt import get_attempt
 from activities.cluster.queries import ask_all, try_asking
 from activities.continuous.change_log import open_change_log
 from activities.engine.services import Services
+from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.restore.cluster_verification import read_member_states
 from activities.restore.kept_keys import find_newest_database, read_kept_keys
 from activities.restore.lost_writes import LostWrites, read_lost_writes
-from activities.restore.node_activities import build_node_ticket
 from activities.streams.compression import compress_zstd, decompress_zstd
 from activities.streams.encryption import decrypt_stream, encrypt_stream
-from quorate.converge import Heartbeat, Receipt
+from quorate.converge import Receipt
 from quorate.engine.record_layout import get_record_directory
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import KeyListing
@@ -43,7 +41,6 @@ from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
 from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import EtcdClient, ObjectStore
-from quorate.remote.command import Ticket
 
 PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
 LIST_S, LOG_S = 20.0, 15.0
@@ -55,66 +52,66 @@ class KeyListActivities:
     services: Services
     read_samples: Callable[[str, float], tuple[RevisionSample, ...]] = lambda _cluster, _since: ()
 
-    @activity.defn(name="members.list", no_thread_cancel_exception=True)
-    def before(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.list")
+    def before(self, step: ClusterStep) -> Facts | Receipt:
         """List the keys and store the list with the operation's record, so that any daemon can end the restore.
 
         The first list counts. Names of keys are sensitive, so the list is encrypted for the snapshot's recipients.
         """
-        return self._said(task, self._keep) if task.saves_keys else Receipt()
+        return self._report_failure(step, self._keep) if step.task.saves_keys else Receipt()
 
-    @activity.defn(name="members.differ", no_thread_cancel_exception=True)
-    def differ(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.differ")
+    def differ(self, step: ClusterStep) -> Facts:
         """Compare by kind with the restored keys, and account for the loss. Later writes do not count."""
-        has_list = task.saves_keys or task.listed_revision
-        return self._said(task, self._compare_saved_list if has_list else self._compare_kept_data)
+        has_list = step.task.saves_keys or step.task.listed_revision
+        return self._report_failure(step, self._compare_saved_list if has_list else self._compare_kept_data)
 
-    def _said(
-        self, task: ClusterStepInput, ask: Callable[[ClusterStepInput, Ticket, Heartbeat], dict[str, str]]
-    ) -> Receipt:
-        started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
+    def _report_failure(self, step: ClusterStep, work: Callable[[ClusterStep], Facts]) -> Facts:
         try:
-            facts = ask(task, ticket, self.services.tick)
+            return work(step)
         except QuorateError as error:
-            facts = KeyListing(unlisted=str(error)).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+            return KeyListing(unlisted=str(error)).encode()
 
-    def _keep(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
-        target, seen = self._furthest(task, ticket)
-        with self.services.etcds.at(target, ticket) as etcd:
+    def _keep(self, step: ClusterStep) -> Facts:
+        task = step.task
+        target, seen = self._furthest(step)
+        with self.services.etcds.at(target, step.ticket) as etcd:
             key_count = count_listable_keys(etcd, seen.revision)
-            keys = self._list_keys(etcd, seen.revision, key_count, tick)
+            keys = self._list_keys(step, etcd, seen.revision, key_count)
             compressed = b"".join(compress_zstd(encode_key_listing(keys)))
 
-        def store_list(services: Services) -> dict[str, str]:
+        def store_list(services: Services) -> Facts:
             assert task.store, "a restore always has one"
             listed = encrypt_stream(services.cipher, iter((compressed,)), task.snapshot.recipients)
             try:
-                services.stores.at(task.store, ticket).put(build_list_key(task), listed, tick)
+                services.stores.at(task.store, step.ticket).put(build_list_key(task), listed, step.tick)
             except AlreadyThere:
                 return {}
             return KeyListing(listed=key_count, listed_at=seen.revision).encode()
 
         return self.services.store_or_defer(store_list)
 
-    def _compare_saved_list(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
-        saved = try_asking(self._read_saved_keys, task, ticket)
+    def _compare_saved_list(self, step: ClusterStep) -> Facts:
+        saved = try_asking(self._read_saved_keys, step)
         # The newest key is only a lower bound: deletions and restores raise the revision and leave no key.
-        listed_revision = 0 if isinstance(saved, NoAnswer) else task.listed_revision or max(saved.values(), default=0)
-        lost = self._read_lost_writes(task, ticket, listed_revision)
-        loss = self._account_by_clock(task).narrow(lost.account)
+        listed_revision = (
+            0 if isinstance(saved, NoAnswer) else step.task.listed_revision or max(saved.values(), default=0)
+        )
+        lost = self._read_lost_writes(step, listed_revision)
+        loss = self._account_by_clock(step.task).narrow(lost.account)
         if isinstance(saved, NoAnswer):
             return KeyListing(loss=loss, unlisted=saved.reason).encode()
         saved |= lost.late_keys
-        differences = try_asking(self._compare_keys, task, ticket, saved, tick)
+        differences = try_asking(self._compare_keys, step, saved)
         if isinstance(differences, NoAnswer):
             return KeyListing(loss=loss, unlisted=differences.reason).encode()
         return KeyListing(loss=loss, differs=differences, listed_at=lost.last_revision).encode()
 
-    def _compare_kept_data(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
+    def _compare_kept_data(self, step: ClusterStep) -> Facts:
+        task = step.task
         newest = try_asking(find_newest_database, self.services, task)
         kept_revision = 0 if isinstance(newest, NoAnswer) else (newest or task.snapshot).revision
-        lost = self._read_lost_writes(task, ticket, kept_revision)
+        lost = self._read_lost_writes(step, kept_revision)
         loss = self._account_by_clock(task).narrow(lost.account)
         if isinstance(newest, NoAnswer):
             return KeyListing(loss=loss, unlisted=newest.reason).encode()
@@ -129,18 +126,19 @@ class KeyListActivities:
             if newest:
                 former = read_kept_keys(self.services, task, newest)
                 former |= lost.late_keys
-                return self._compare_keys(task, ticket, former, tick)
-            return self._compare_keys(task, ticket, lost.late_keys, tick, is_partial=True) if lost.late_keys else ()
+                return self._compare_keys(step, former)
+            return self._compare_keys(step, lost.late_keys, is_partial=True) if lost.late_keys else ()
 
         differences = try_asking(compare_kept_keys)
         if isinstance(differences, NoAnswer):
             return KeyListing(loss=loss, unlisted=differences.reason).encode()
         return KeyListing(loss=loss, differs=differences, listed_at=compared_revision).encode()
 
-    def _read_lost_writes(self, task: ClusterStepInput, ticket: Ticket, listed_revision: int) -> LostWrites:
+    def _read_lost_writes(self, step: ClusterStep, listed_revision: int) -> LostWrites:
         """Read the change log. If it is slow or damaged, the bounds of the loss only stay wider."""
+        task = step.task
         assert task.store, "a restore always has one"
-        log = open_change_log(self.services, task.store, task.cluster, task.snapshot.identities, ticket)
+        log = open_change_log(self.services, task.store, task.cluster, task.snapshot.identities, step.ticket)
         log = replace(log, store=self.services.stores.stores.at(task.store))  # a late read must not follow the seal
         limit_s = self.services.links.extend_wait(LOG_S, SURVEY_ROUND_TRIPS)
         found = [LostWrites()]
@@ -158,46 +156,42 @@ class KeyListActivities:
             account.began_after if task.source else 0.0, ended_after=account.ended_after, revisions=account.revisions
         )
 
-    def _read_saved_keys(self, task: ClusterStepInput, ticket: Ticket) -> dict[str, int]:
-        snapshot, stored = task.snapshot, self._store(task, ticket).get(build_list_key(task))
+    def _read_saved_keys(self, step: ClusterStep) -> dict[str, int]:
+        task = step.task
+        snapshot, stored = task.snapshot, self._store(step).get(build_list_key(task))
         clear = decrypt_stream(
             self.services.cipher, stored, snapshot.recipients, snapshot.identities, build_list_key(task)
         )
         return parse_key_listing(b"".join(decompress_zstd(clear, build_list_key(task))))
 
     def _compare_keys(
-        self,
-        task: ClusterStepInput,
-        ticket: Ticket,
-        former: dict[str, int],
-        tick: Heartbeat,
-        *,
-        is_partial: bool = False,
+        self, step: ClusterStep, former: dict[str, int], *, is_partial: bool = False
     ) -> tuple[KeyDifference, ...]:
         """Compare with the former keys, of which the deleted ones have revision 0. Equal keys leave the memory.
 
         With `is_partial`, the keys that `former` does not name are unchanged.
         """
+        task = step.task
         changed = {}
-        with self.services.etcds.at(task.shares[0].target, ticket) as etcd:
+        with self.services.etcds.at(task.shares[0].target, step.ticket) as etcd:
             revision = 0 if task.mark else min(task.snapshot.revision + task.bump, etcd.linearizable_revision())
-            for each in self._list_keys(etcd, revision, count_listable_keys(etcd, revision), tick):
+            for each in self._list_keys(step, etcd, revision, count_listable_keys(etcd, revision)):
                 if former.get(each.name) == each.revision:
                     del former[each.name]
                 elif each.name in former or not is_partial:
                     changed[each.name] = each.revision
         return limit_differences(compare_keys({name: last for name, last in former.items() if last}, changed))
 
-    def _furthest(self, task: ClusterStepInput, ticket: Ticket) -> tuple[EtcdTarget, EtcdStatus]:
+    def _furthest(self, step: ClusterStep) -> tuple[EtcdTarget, EtcdStatus]:
         """Return the member with the highest revision. Unreachable quotes all members if none answers."""
-        seen = read_member_states(self.services.etcds, task.shares, ticket)
+        seen = read_member_states(self.services.etcds, step.task.shares, step.ticket)
         answers = [(node_plan.target, each) for node_plan, each in seen if isinstance(each, EtcdStatus)]
         if not answers:
             errors = "; ".join(str(error) for _, error in seen)
             raise Unreachable(f"no member answered before the restore: {errors}")
         return max(answers, key=lambda each: each[1].revision)
 
-    def _list_keys(self, etcd: EtcdClient, revision: int, key_count: int, tick: Heartbeat) -> Iterator[KeyRecord]:
+    def _list_keys(self, step: ClusterStep, etcd: EtcdClient, revision: int, key_count: int) -> Iterator[KeyRecord]:
         limit_s = self.services.links.extend_wait(LIST_S, SURVEY_ROUND_TRIPS)
         listed_count, limit = 0, self.services.clock.monotonic() + limit_s
         # Before 3.7, etcd loads the values of a whole page, although it sends only the keys.
@@ -209,15 +203,15 @@ class KeyListActivities:
             # The limit of the attempt would fail the restore, and the one below only leaves the keys unlisted.
             get_attempt().note_position("keys", listed_count * LISTED_KEY_BYTES, began)
             limit += self.services.links.extend_wait(0.0)  # each page is a request of its own
-            tick(f"{listed_count} keys listed")
+            step.tick(f"{listed_count} keys listed")
             if listed_count > KEYS_MAX:
                 raise Failed(f"more than {KEYS_MAX} keys are not listed")
             if self.services.clock.monotonic() > limit:
                 raise Failed(f"{listed_count} keys took longer than {limit_s:.0f} s to list")
 
-    def _store(self, task: ClusterStepInput, ticket: Ticket) -> ObjectStore:
-        assert task.store, "a restore always has one"
-        return self.services.stores.at(task.store, ticket)
+    def _store(self, step: ClusterStep) -> ObjectStore:
+        assert step.task.store, "a restore always has one"
+        return self.services.stores.at(step.task.store, step.ticket)
 
 
 def count_listable_keys(etcd: EtcdClient, revision: int) -> int:

@@ -7,18 +7,15 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import cycle
 
-from temporalio import activity
-
 from activities.cluster.queries import ask_all
 from activities.cluster.tunnels import ForwardedApis
 from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import Deadline, start_deadline
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket
+from activities.engine.step_context import ClusterStep, Facts, define_step
 from quorate.comparison.descriptions import EDIT_RECORD
 from quorate.comparison.kubernetes_observations import find_kube_node, find_running_images
-from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
-from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Leftover
 from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.machines import is_loopback_url
@@ -33,7 +30,6 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.flags.unknown_flags import drop_removed_arguments
 from quorate.node.programs.restore_tool import parse_image_version
 from quorate.ports import ApiServerClient
-from quorate.remote.command import Ticket
 from quorate.restore.former_members import find_control_plane_role, has_control_plane_role, list_url_hosts
 
 POLL_S = 1.0
@@ -41,39 +37,15 @@ SURVEY_S = 30.0
 Correction = Callable[[ApiServerClient, AuditWriter], None]
 
 
-@dataclass(frozen=True, slots=True)
-class Attempt:
-    task: ClusterStepInput
-    ticket: Ticket
-    deadline: float
-
-
 @dataclass(frozen=True)
 class CorrectionActivities:
     services: Services
     apis: ForwardedApis
 
-    @activity.defn(name="kubernetes.correct_record", no_thread_cancel_exception=True)
-    def correct_record(self, task: ClusterStepInput) -> Receipt:
+    @define_step("kubernetes.correct_record")
+    def correct_record(self, step: ClusterStep) -> Facts:
         """Record the versions and flags that run, and the present members: kubeadm would start the recorded ones."""
-        return self._run(task, self._correct_record)
-
-    @activity.defn(name="kubernetes.restore_roles", no_thread_cancel_exception=True)
-    def restore_roles(self, task: ClusterStepInput) -> Receipt:
-        """Give the Nodes that the backup does not know the role of those that it knows: they register as workers."""
-        return self._run(task, self._restore_roles)
-
-    def _run(self, task: ClusterStepInput, work: Callable[[Attempt], list[str]]) -> Receipt:
-        clock = self.services.clock
-        started, began = clock.time(), clock.monotonic()
-        attempt = Attempt(task, build_node_ticket(task), began + task.patience_s)
-        findings = work(attempt)
-        return Receipt(
-            started=started, duration_s=clock.monotonic() - began, facts=Leftover("\n".join(findings)).encode()
-        )
-
-    def _correct_record(self, attempt: Attempt) -> list[str]:
-        task = attempt.task
+        task, deadline = step.task, start_deadline(step.clock, step.task.patience_s)
         nodes = {node_plan.member: node_plan.node for node_plan in task.shares}
         states = ask_all(nodes, lambda name: self.services.hosts.survey(nodes[name], Probe(running=True)), SURVEY_S)
         images = find_running_images(each for each in states.values() if isinstance(each, NodeState))
@@ -96,19 +68,23 @@ class CorrectionActivities:
             if has_local_etcd(old) and not images.etcd:
                 unknown = "the nodes did not answer in time, or do not all have the same image of etcd"
 
-        if error := self._insist(attempt, correct) or unknown:
+        if error := self._correct_through_any(step, deadline, correct) or unknown:
             finding = (
                 f"kubeadm's record may name the versions and members of the backup, and was not corrected: {error}; "
                 f"compare it with what runs: `{EDIT_RECORD}`"
             )
-            return [finding]
-        return []
+            return Leftover(finding).encode()
+        return Leftover("").encode()
 
-    def _restore_roles(self, attempt: Attempt) -> list[str]:
-        added = (node_plan for node_plan in attempt.task.shares if node_plan.member in attempt.task.added_members)
-        return [finding for node_plan in added if (finding := self._restore_role(attempt, node_plan))]
+    @define_step("kubernetes.restore_roles")
+    def restore_roles(self, step: ClusterStep) -> Facts:
+        """Give the Nodes that the backup does not know the role of those that it knows: they register as workers."""
+        deadline = start_deadline(step.clock, step.task.patience_s)
+        added = (node_plan for node_plan in step.task.shares if node_plan.member in step.task.added_members)
+        findings = (self._restore_role(step, deadline, node_plan) for node_plan in added)
+        return Leftover("\n".join(filter(None, findings))).encode()
 
-    def _restore_role(self, attempt: Attempt, node_plan: NodePlan) -> str:
+    def _restore_role(self, step: ClusterStep, deadline: Deadline, node_plan: NodePlan) -> str:
         commands = "kubeadm init phase mark-control-plane"
 
         def mark(api: ApiServerClient, audit: AuditWriter) -> None:
@@ -123,28 +99,26 @@ class CorrectionActivities:
             argv = ("node", node.name, *map("=".join, role.labels.items()), *role.taints)
             audit.record_call(argv, lambda: api.mark_node(node.name, role.labels, role.taints, role.cri_socket))
 
-        error = self._insist(attempt, mark)
+        error = self._correct_through_any(step, deadline, mark)
         return error and (
             f"the Node of {node_plan.member} has not got the role of the control plane, so any pod may be scheduled "
             f"there: {error}; give it the role: `{commands}`"
         )
 
-    def _insist(self, attempt: Attempt, correction: Correction) -> str:
+    def _correct_through_any(self, step: ClusterStep, deadline: Deadline, correction: Correction) -> str:
         """Try one API server after another until the deadline. Return the last error, or "" after a success."""
-        task, clock = attempt.task, self.services.clock
-        nodes = [node_plan.node for node_plan in task.shares]
+        task, nodes = step.task, [node_plan.node for node_plan in step.task.shares]
         journal, urls = self.services.journals(task.operation), cycle(task.api_urls)
-        while True:
-            url = next(urls)
-            try:
-                with self.apis.at(task.kubeconfig, url, nodes) as api:
-                    correction(api, AuditWriter(journal, attempt.ticket, url, clock))
-            except QuorateError as error:
-                if isinstance(error, Denied) or clock.monotonic() >= attempt.deadline:
-                    return str(error)
-                clock.sleep(POLL_S)
-            else:
-                return ""
+
+        def correct() -> None:
+            with self.apis.at(task.kubeconfig, url := next(urls), nodes) as api:
+                correction(api, AuditWriter(journal, step.ticket, url, step.clock))
+
+        try:
+            deadline.retry(correct, POLL_S, lambda error: not isinstance(error, Denied))
+        except QuorateError as error:
+            return str(error)
+        return ""
 
 
 def list_node_hosts(node_plan: NodePlan) -> frozenset[str]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 
 from activities.cluster.queries import ask_all
 from activities.engine.audited import AuditedHosts
+from activities.engine.deadlines import ignore_progress
 from activities.restore.node_activities import LAST_TURN
 from activities.streams.compression import decompress_any
 from quorate.cluster.left_out_members import MEMBERSHIP_OPERATIONS, LeftOutMember, drop_returned_members
@@ -96,7 +97,7 @@ class LeftOutFence:
         self._converge(self.hosts.at(node, claim.look(), ticket), claim.release)
 
     def _converge(self, host: RemoteNode, decide: Decide[NodeState, Command]) -> None:
-        converge(host, decide, PATIENCE_S, self.clock, lambda _progress: None)
+        converge(host, decide, PATIENCE_S, self.clock, ignore_progress)
 
     def _members(self, out: LeftOutNode, member: Member) -> EtcdStatus:
         with self.etcds.at(build_etcd_target(out.settings, member)) as etcd:

@@ -5,10 +5,9 @@ from dataclasses import dataclass, replace
 
 from activities.cluster.bundle_reader import read_verified_bundle
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket, define_activity
+from activities.engine.step_context import NodeStep, define_step
 from activities.streams.node_upload import send_to_node
-from quorate.converge import Decide, Heartbeat, Receipt, RemainingActs, converge, require_success
-from quorate.engine.step_input import NodeStepInput
+from quorate.converge import Decide, Receipt, RemainingActs, require_success
 from quorate.engine.step_results import LaidFiles
 from quorate.errors import Corrupt
 from quorate.node import missing_files
@@ -18,7 +17,7 @@ from quorate.node.missing_files import MissingFiles
 from quorate.node.supervision.static_pod import STOPPED_STATES
 from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
 from quorate.node.tar_archive import PackedFile, unpack_tar
-from quorate.remote.command import Command, Ticket
+from quorate.remote.command import Command
 
 RUNNING_STATES = {"active", "activating", "deactivating"}
 # Without its kubeconfig the kubelet fails, and waits before it retries. One that a person has stopped remains
@@ -32,59 +31,57 @@ START_WAITING_KUBELET = Command(
 class LostFilesActivities:
     services: Services
 
-    @define_activity("nodes.lay")
-    def lay(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.lay")
+    def lay(self, step: NodeStep) -> Receipt:
         """Restore the files, which are decrypted only in memory.
 
         A file that then differs from the bundle is an error.
         """
-        ticket = build_node_ticket(task)
-        return self._lay(task, ticket, self.services.tick)
-
-    @define_activity("nodes.unlay")
-    def unlay(self, task: NodeStepInput) -> Receipt:
-        """Remove only files that this operation has restored, after it has stopped what it had started."""
-
-        def take_back(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            started = stop_started_units(task.missing_files, task.all_services.units, seen, waited_s)
-            return started or task.missing_files.take_back(seen, waited_s)
-
-        return self._converge(task, task.missing_files.look() | task.all_services.look(), take_back)
-
-    @define_activity("nodes.settle")
-    def settle(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.missing_files.look(), task.missing_files.settle)
-
-    def _lay(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> Receipt:
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
-        wanted, held = task.missing_files, self._held(task, ticket, tick)
+        task = step.task
+        wanted, held = task.missing_files, self._held(step)
         others = wanted.others(held)
-        host = self.services.hosts.at(task.share.node, wanted.look(others), ticket)
+        host = self.services.hosts.at(task.share.node, wanted.look(others), step.ticket)
         seen = host.look()
         if absent := wanted.absent(seen):
             send_to_node(
-                host, wanted.receive(), wanted.tar(absent, held, seen), "the missing files of the node", tick
+                host, wanted.receive(), wanted.tar(absent, held, seen), "the missing files of the node", step.tick
             )
-        done = converge(host, wanted.place, task.patience_s, self.services.clock, tick)
+        done = step.converge_host(host, wanted.place, task.patience_s)
         there = tuple(path for path in others if path in done.seen.paths)
         read = missing_files.parse_checksums(
             self.services.hosts.process_output(
-                task.share.node, missing_files.build_checksum_command((*wanted.paths, *there)), ticket, join_text
+                task.share.node, missing_files.build_checksum_command((*wanted.paths, *there)), step.ticket, join_text
             )
         )
         wanted.check(held, done.seen, read)
         facts = LaidFiles(len(wanted.files), missing_files.compare_files(there, held, done.seen, read)).encode()
         ran = done.receipt.ran
         if any(unit.is_run_by_kubelet for unit in task.all_services.units):
-            ran += require_success(host.do((START_WAITING_KUBELET,), tick)).ran
-        return Receipt(ran, started, self.services.clock.monotonic() - began, facts)
+            ran += require_success(host.do((START_WAITING_KUBELET,), step.tick)).ran
+        return step.build_receipt(ran, facts)
 
-    def _held(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> Mapping[str, PackedFile]:
+    @define_step("nodes.unlay")
+    def unlay(self, step: NodeStep) -> Receipt:
+        """Remove only files that this operation has restored, after it has stopped what it had started."""
+        task = step.task
+
+        def take_back(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+            started = stop_started_units(task.missing_files, task.all_services.units, seen, waited_s)
+            return started or task.missing_files.take_back(seen, waited_s)
+
+        return self._converge(step, task.missing_files.look() | task.all_services.look(), take_back)
+
+    @define_step("nodes.settle")
+    def settle(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.missing_files.look(), step.task.missing_files.settle)
+
+    def _held(self, step: NodeStep) -> Mapping[str, PackedFile]:
         """Return the node's files by path. Corrupt if the bundle has changed, or lacks one of them."""
+        task = step.task
         assert task.bundle, "this step exists only in a plan with a bundle"
         snapshot, top = task.snapshot, f"/{task.share.member}/rootfs"
-        tick("opening the bundle")
-        store = self.services.stores.at(task.store, ticket)
+        step.tick("opening the bundle")
+        store = self.services.stores.at(task.store, step.ticket)
         chunks = read_verified_bundle(
             store, self.services.cipher, task.bundle, snapshot.recipients, snapshot.identities
         )
@@ -94,9 +91,9 @@ class LostFilesActivities:
             raise Corrupt(f"{task.bundle.key} does not contain {', '.join(lost)}, although its manifest lists them")
         return held
 
-    def _converge(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
-        host = self.services.hosts.at(task.share.node, look, build_node_ticket(task))
-        return converge(host, decide, task.patience_s, self.services.clock, self.services.tick).receipt
+    def _converge(self, step: NodeStep, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
+        host = self.services.hosts.at(step.task.share.node, look, step.ticket)
+        return step.converge_host(host, decide, step.task.patience_s).receipt
 
 
 def stop_started_units(

@@ -5,8 +5,8 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket, define_activity
-from quorate.converge import Decide, Receipt, converge
+from activities.engine.step_context import NodeStep, define_step
+from quorate.converge import Decide, Receipt
 from quorate.distributions.rejoin import find_join_url_problem, format_dial_address
 from quorate.distributions.server_state import read_server_state
 from quorate.engine.step_input import NodeStepInput
@@ -21,14 +21,14 @@ from quorate.remote.command import Command
 class MemberRejoinActivities:
     services: Services
 
-    @define_activity("nodes.prepare_rejoin")
-    def prepare(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.prepare_rejoin")
+    def prepare(self, step: NodeStep) -> Receipt:
         """Write the address to join. Then read the settings again, because other settings may overrule it."""
-        receipt = self._converge(task, build_rejoin(task).prepare)
-        hosts, node_plan = self.services.hosts, task.share
+        receipt = self._converge(step, build_rejoin(step.task).prepare)
+        hosts, node_plan = self.services.hosts, step.task.share
         distribution = node_plan.etcd.distribution
         assert distribution, "only the plan for a distribution has this step"
-        read = partial(hosts.read_output, node_plan.node, ticket=build_node_ticket(task))
+        read = partial(hosts.read_output, node_plan.node, ticket=step.ticket)
         url = read_server_state(read, node_plan.etcd.name, distribution.id).settings.get_value("server")
         own_hosts = (node_plan.node.host, *(urlsplit(each).hostname or "" for each in node_plan.peer_urls))
         problem = find_join_url_problem(url, own_hosts)
@@ -42,17 +42,17 @@ class MemberRejoinActivities:
             )
         return receipt
 
-    @define_activity("nodes.undo_rejoin")
-    def undo(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, build_rejoin(task).undo)
+    @define_step("nodes.undo_rejoin")
+    def undo(self, step: NodeStep) -> Receipt:
+        return self._converge(step, build_rejoin(step.task).undo)
 
-    @define_activity("nodes.finish_rejoin")
-    def finish(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, build_rejoin(task).remove_file)
+    @define_step("nodes.finish_rejoin")
+    def finish(self, step: NodeStep) -> Receipt:
+        return self._converge(step, build_rejoin(step.task).remove_file)
 
-    def _converge(self, task: NodeStepInput, decide: Decide[NodeState, Command]) -> Receipt:
-        host = self.services.hosts.at(task.share.node, build_rejoin(task).look(), build_node_ticket(task))
-        return converge(host, decide, task.patience_s, self.services.clock, self.services.tick).receipt
+    def _converge(self, step: NodeStep, decide: Decide[NodeState, Command]) -> Receipt:
+        host = self.services.hosts.at(step.task.share.node, build_rejoin(step.task).look(), step.ticket)
+        return step.converge_host(host, decide, step.task.patience_s).receipt
 
 
 def build_rejoin(task: NodeStepInput) -> MemberRejoin:

@@ -3,19 +3,18 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import wraps
 
-from temporalio import activity
-
+from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
+from activities.engine.step_context import ClusterStep, Facts, StepActivities, define_step
 from activities.restore.cluster_verification import read_member_states
-from activities.restore.node_activities import build_node_ticket
 from activities.restore.quorum_watch import QuorumWatch
-from quorate.converge import Receipt
 from quorate.engine.approved_plan import MemberReplacement, NodePlan
 from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import MemberChange
-from quorate.errors import Denied, Failed, Missing, Refusal, Unreachable
+from quorate.errors import Denied, Failed, Missing, QuorateError, Refusal, Unreachable
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.defragmentation import NOSPACE_ALARM, list_nospace_members
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember
@@ -34,155 +33,165 @@ from quorate.text.actor_names import is_automatic
 POLL_S = 0.5
 
 
+def retry_step[A: StepActivities](
+    work: Callable[[A, ClusterStep], MemberChange],
+) -> Callable[[A, ClusterStep], Facts]:
+    """Repeat the step until it succeeds: an election or a learner that catches up is no failure yet."""
+
+    def may_pass(error: QuorateError) -> bool:
+        return isinstance(error, Failed | Unreachable) and not isinstance(error, Denied)
+
+    @wraps(work)
+    def run_repeatedly(self: A, step: ClusterStep) -> Facts:
+        watch = QuorumWatch(self.services, step.task.voters, step.ticket)
+        deadline = start_deadline(step.clock, step.task.patience_s, watch.tick)
+        return deadline.retry(lambda: work(self, step), POLL_S, may_pass).encode()
+
+    return run_repeatedly
+
+
 @dataclass(frozen=True)
 class MemberReplacementActivities:
     services: Services
 
-    @activity.defn(name="members.weigh", no_thread_cancel_exception=True)
-    def weigh(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.weigh")
+    @retry_step
+    def weigh(self, step: ClusterStep) -> MemberChange:
         """Check that the others serve while the member is fenced, and will do so without it.
 
         Otherwise everything is undone.
         """
-        return self._insisting(task, lambda: self._check_quorum_without_member(task))
+        return self._check_quorum_without_member(step)
 
-    @activity.defn(name="members.remove", no_thread_cancel_exception=True)
-    def remove(self, task: ClusterStepInput) -> Receipt:
-        return self._insisting(task, lambda: self._remove_member(task))
-
-    @activity.defn(name="members.add", no_thread_cancel_exception=True)
-    def add(self, task: ClusterStepInput) -> Receipt:
-        """Add the member. Retry, because etcd first requires some seconds with all members healthy."""
-        return self._insisting(task, lambda: self._add_learner(task))
-
-    @activity.defn(name="members.promote", no_thread_cancel_exception=True)
-    def promote(self, task: ClusterStepInput) -> Receipt:
-        """Promote the learner. Retry, because it has to catch up first."""
-        return self._insisting(task, lambda: self._promote_learner(task))
-
-    @activity.defn(name="members.drop_learner", no_thread_cancel_exception=True)
-    def drop_learner(self, task: ClusterStepInput) -> Receipt:
-        """Remove the new member unless it votes. The result has the id of one that votes."""
-        return self._insisting(task, lambda: self._remove_learner(task))
-
-    @activity.defn(name="members.await_vote", no_thread_cancel_exception=True)
-    def await_vote(self, task: ClusterStepInput) -> Receipt:
-        """Wait until a server has added its member, and the distribution has promoted it."""
-        return self._insisting(task, lambda: self._find_voter(task))
-
-    @activity.defn(name="members.agree", no_thread_cancel_exception=True)
-    def agree(self, task: ClusterStepInput) -> Receipt:
-        """Verify that the cluster has exactly these members, all with a vote, one hash, and a write through each."""
-        return self._insisting(task, lambda: self._verify_members(task))
-
-    def _check_quorum_without_member(self, task: ClusterStepInput) -> MemberChange:
-        seen = self._others(task)
-        left = count_votes_without(get_member_list(seen), get_replaced(task).former, seen)
-        if not left.holds:
-            raise Unreachable(f"without {get_replaced(task).member} the quorum would be lost: {left}")
-        return MemberChange(votes=str(left))
-
-    def _remove_member(self, task: ClusterStepInput) -> MemberChange:
+    @define_step("members.remove")
+    @retry_step
+    def remove(self, step: ClusterStep) -> MemberChange:
         """Remove the member. If it is missing, an earlier attempt without an answer has removed it.
 
         The votes are counted again, because a hold or an adoption may lie between this step and `weigh`.
         """
-        former = get_replaced(task).former
-        with self._other(task) as etcd:
+        former = get_replaced(step.task).former
+        with self._other(step) as etcd:
             if any(row.id == former for row in etcd.look().members):
-                self._check_quorum_without_member(task)
+                self._check_quorum_without_member(step)
                 with suppress(Missing):
                     etcd.remove(former)
         return MemberChange(removed=former)
 
-    def _add_learner(self, task: ClusterStepInput) -> MemberChange:
-        """Add the member, unless its URLs and a new id show that an earlier attempt has added it."""
-        with self._other(task) as etcd:
-            require_removal(get_replaced(task), etcd)
-            there = self._newcomer(task, etcd)
-            return MemberChange(member_id=there.id if there else etcd.add_learner(find_replaced_node(task).peer_urls))
+    @define_step("members.add")
+    @retry_step
+    def add(self, step: ClusterStep) -> MemberChange:
+        """Add the member, unless its URLs and a new id show that an earlier attempt has added it.
 
-    def _promote_learner(self, task: ClusterStepInput) -> MemberChange:
-        with self._other(task) as etcd:
-            require_removal(get_replaced(task), etcd)
-            there = self._newcomer(task, etcd)
+        etcd first requires some seconds with all members healthy.
+        """
+        with self._other(step) as etcd:
+            require_removal(get_replaced(step.task), etcd)
+            there = self._newcomer(step.task, etcd)
+            return MemberChange(
+                member_id=there.id if there else etcd.add_learner(find_replaced_node(step.task).peer_urls)
+            )
+
+    @define_step("members.promote")
+    @retry_step
+    def promote(self, step: ClusterStep) -> MemberChange:
+        """Promote the learner, which has to catch up first."""
+        with self._other(step) as etcd:
+            require_removal(get_replaced(step.task), etcd)
+            there = self._newcomer(step.task, etcd)
             if there is None:
-                raise Failed(f"the cluster has no member with the peer URLs of {get_replaced(task).member}")
+                raise Failed(f"the cluster has no member with the peer URLs of {get_replaced(step.task).member}")
             if there.learner:
-                self.services.tick("the learner catches up")
+                step.tick("the learner catches up")
                 etcd.promote(there.id)
         return MemberChange(member_id=there.id)
 
-    def _remove_learner(self, task: ClusterStepInput) -> MemberChange:
-        with self._other(task) as etcd:
+    @define_step("members.drop_learner")
+    @retry_step
+    def drop_learner(self, step: ClusterStep) -> MemberChange:
+        """Remove the new member unless it votes. The result has the id of one that votes."""
+        with self._other(step) as etcd:
             etcd.linearizable_revision()  # the list then has every change, also one whose answer was lost
-            there = self._newcomer(task, etcd)
+            there = self._newcomer(step.task, etcd)
             if there and not there.learner:
                 return MemberChange(member_id=there.id)
             if there:
                 etcd.remove(there.id)
         return MemberChange(removed=there.id if there else None)
 
-    def _find_voter(self, task: ClusterStepInput) -> MemberChange:
-        name, process = get_replaced(task).member, find_replaced_node(task).etcd
-        with self._other(task) as etcd:
-            row = self._newcomer(task, etcd)
+    @define_step("members.await_vote")
+    @retry_step
+    def await_vote(self, step: ClusterStep) -> MemberChange:
+        """Wait until a server has added its member, and the distribution has promoted it."""
+        name, process = get_replaced(step.task).member, find_replaced_node(step.task).etcd
+        with self._other(step) as etcd:
+            row = self._newcomer(step.task, etcd)
         if row is None or row.learner:
             state = "is still a learner" if row else "has not joined"
             raise Failed(f"{name} {state}; its log says why: `{process.format_log_command()}`")
         return MemberChange(member_id=row.id)
 
-    def _verify_members(self, task: ClusterStepInput) -> MemberChange:
+    @define_step("members.agree")
+    @retry_step
+    def agree(self, step: ClusterStep) -> MemberChange:
+        """Verify that the cluster has exactly these members, all with a vote, one hash, and a write through each."""
+        task = step.task
         serving = task.detail.serving if task.replaced else ()
         node_plans = tuple(each for each in task.shares if not serving or each.member in serving)
-        seen, silent = self._look(task, node_plans)
+        seen, silent = self._look(step, node_plans)
         if silent:
             raise Unreachable(silent)
         former = task.replaced.former if task.replaced else ""
         if wrong := find_membership_problem(seen, former, has_silent=bool(serving)):
             raise Failed(f"this is not the expected cluster: {wrong}")
         is_spared = task.replaced and is_automatic(task.actor) and not is_scan_unnoticed(seen.values())
-        hashes = {} if is_spared else self._hashes(task, seen)
+        hashes = {} if is_spared else self._hashes(step, seen)
         if hashes and (wrong := find_hash_mismatch(hashes)):
             raise Failed(f"the members differ: {wrong}")
-        cleared = self._disarm_former_alarms(task, seen, is_compared=bool(hashes)) if task.replaced else ""
+        cleared = self._disarm_former_alarms(step, seen, is_compared=bool(hashes)) if task.replaced else ""
         is_full = set(list_nospace_members(seen)) - {former, UNKNOWN_MEMBER_ID}  # then etcd refuses every write
         for node_plan in () if is_full else node_plans:
-            self._write_canary(task, node_plan)
+            self._write_canary(step, node_plan)
         member_id = seen[task.replaced.member].member_id if task.replaced else None
         if is_spared:
             return MemberChange(member_id=member_id, uncompared=UNCOMPARED, cleared=cleared)
         return MemberChange(member_id=member_id, hash_kv=next(iter(hashes.values())).hash, cleared=cleared)
 
-    def _hashes(self, task: ClusterStepInput, seen: dict[str, EtcdStatus]) -> dict[str, HashKV]:
+    def _check_quorum_without_member(self, step: ClusterStep) -> MemberChange:
+        seen = self._others(step)
+        left = count_votes_without(get_member_list(seen), get_replaced(step.task).former, seen)
+        if not left.holds:
+            raise Unreachable(f"without {get_replaced(step.task).member} the quorum would be lost: {left}")
+        return MemberChange(votes=str(left))
+
+    def _hashes(self, step: ClusterStep, seen: dict[str, EtcdStatus]) -> dict[str, HashKV]:
         """Request hashes at a common revision, one after another, because each blocks its member's writes."""
-        revision, targets = min(each.revision for each in seen.values()), {s.member: s.target for s in task.shares}
-        hashes = {}
+        revision, hashes = min(each.revision for each in seen.values()), {}
         for name in order_leader_last(seen):
-            self.services.tick(f"comparing {name}")
-            with self.services.etcds.at(targets[name], build_node_ticket(task)) as etcd:
+            step.tick(f"comparing {name}")
+            with self.services.etcds.at(step.task.get_node_plan(name).target, step.ticket) as etcd:
                 hashes[name] = etcd.hash_kv(revision)
         return hashes
 
-    def _disarm_former_alarms(self, task: ClusterStepInput, seen: dict[str, EtcdStatus], *, is_compared: bool) -> str:
+    def _disarm_former_alarms(self, step: ClusterStep, seen: dict[str, EtcdStatus], *, is_compared: bool) -> str:
         """Disarm the alarms of the removed member, because etcd never does, and CORRUPT if the hashes refute it."""
         silent = {row.id for row in get_member_list(seen)} - {each.member_id for each in seen.values()}
         outdated = sorted(
             (member, kind)
             for member, kind in {alarm for each in seen.values() for alarm in each.alarms}
-            if member in {get_replaced(task).former, UNKNOWN_MEMBER_ID}
+            if member in {get_replaced(step.task).former, UNKNOWN_MEMBER_ID}
             or (kind == "CORRUPT" and is_compared and member not in silent)
         )
         if not outdated:
             return ""
-        if any(kind == "CORRUPT" for _, kind in outdated):  # see `disarm_leftover_alarm`
+        if any(kind == "CORRUPT" for _, kind in outdated):  # see `MaintenanceActivities.disarm_corrupt`
             outdated += ((each, NOSPACE_ALARM) for each in list_nospace_members(seen))
-        with self._other(task) as etcd:
+        with self._other(step) as etcd:
             return ", ".join(each for member, kind in outdated for each in etcd.disarm((member,), kind))
 
-    def _write_canary(self, task: ClusterStepInput, node_plan: NodePlan) -> None:
-        canary = build_canary_key(task.operation)
-        with self.services.etcds.at(node_plan.target, build_node_ticket(task)) as etcd:
+    def _write_canary(self, step: ClusterStep, node_plan: NodePlan) -> None:
+        canary = build_canary_key(step.task.operation)
+        with self.services.etcds.at(node_plan.target, step.ticket) as etcd:
             etcd.put(canary, node_plan.member.encode())
             if etcd.get(canary) != node_plan.member.encode():
                 raise Failed(f"a read through {node_plan.member} did not return the value written through it")
@@ -191,44 +200,28 @@ class MemberReplacementActivities:
     def _newcomer(self, task: ClusterStepInput, etcd: EtcdClient) -> ListedMember | None:
         return find_new_member(etcd.look().members, find_replaced_node(task).peer_urls, get_replaced(task).former)
 
-    def _others(self, task: ClusterStepInput) -> dict[str, EtcdStatus]:
-        return self._look(task, tuple(each for each in task.shares if each.member != get_replaced(task).member))[0]
+    def _others(self, step: ClusterStep) -> dict[str, EtcdStatus]:
+        replaced = get_replaced(step.task).member
+        return self._look(step, tuple(each for each in step.task.shares if each.member != replaced))[0]
 
-    def _look(self, task: ClusterStepInput, node_plans: tuple[NodePlan, ...]) -> tuple[dict[str, EtcdStatus], str]:
+    def _look(self, step: ClusterStep, node_plans: tuple[NodePlan, ...]) -> tuple[dict[str, EtcdStatus], str]:
         """Return the members that answer, and the errors of the others."""
-        found = read_member_states(self.services.etcds, node_plans, build_node_ticket(task))
+        found = read_member_states(self.services.etcds, node_plans, step.ticket)
         silent = "; ".join(
             f"{node_plan.member}: {each}" for node_plan, each in found if not isinstance(each, EtcdStatus)
         )
         return {node_plan.member: each for node_plan, each in found if isinstance(each, EtcdStatus)}, silent
 
     @contextmanager
-    def _other(self, task: ClusterStepInput) -> Iterator[EtcdClient]:
+    def _other(self, step: ClusterStep) -> Iterator[EtcdClient]:
         """Connect to another member than the replaced one. The leader comes first, because its data is the latest."""
-        seen = self._others(task)
+        seen = self._others(step)
         best = max(seen, key=lambda name: (seen[name].leads, bool(seen[name].leader), name), default="")
         if not best:
             raise Unreachable("no other member answers")
-        target = next(node_plan.target for node_plan in task.shares if node_plan.member == best)
-        with self.services.etcds.at(target, build_node_ticket(task)) as etcd:
+        target = next(node_plan.target for node_plan in step.task.shares if node_plan.member == best)
+        with self.services.etcds.at(target, step.ticket) as etcd:
             yield etcd
-
-    def _insisting(self, task: ClusterStepInput, ask: Callable[[], MemberChange]) -> Receipt:
-        """Repeat the request until it succeeds: an election or a learner that catches up is no failure yet."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
-        watch = QuorumWatch(self.services, task.voters, build_node_ticket(task))
-        while True:
-            try:
-                facts = ask().encode()
-            except Denied:
-                raise
-            except (Failed, Unreachable) as error:
-                if self.services.clock.monotonic() - began >= task.patience_s:
-                    raise
-                watch.tick(str(error))
-                self.services.clock.sleep(POLL_S)
-            else:
-                return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
 
 
 def require_removal(replaced: MemberReplacement, etcd: EtcdClient) -> None:

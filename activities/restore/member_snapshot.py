@@ -5,18 +5,15 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from urllib.parse import urlsplit
 
-from temporalio import activity
-
 from activities.backup.snapshot_upload import SnapshotActivities
 from activities.cluster.tunnels import Tunnels, tunnel_or_connect, tunnel_to_member
 from activities.engine.services import Services
+from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.engine.unsent_objects import UnsentSender
 from activities.restore.early_staging import send_while_read
-from activities.restore.node_activities import build_node_ticket
 from quorate.advice import advise
 from quorate.backup.catalogue import MANIFEST_FILE, join_key
 from quorate.cluster.unreadable_members import LOGIN_REMEDY
-from quorate.converge import Receipt
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Delivery, TakenSnapshot
@@ -33,67 +30,64 @@ class MemberSnapshotActivities:
     snapshots: SnapshotActivities
     unsent: UnsentSender = field(default_factory=lambda: UnsentSender(lambda _store: 0))
 
-    @activity.defn(name="members.take", no_thread_cancel_exception=True)
-    def take(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.take")
+    def take(self, step: ClusterStep) -> Facts:
         """Store the snapshot like any backup and read it back, so that it is available for a second restore too."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
-        ticket, hosts = build_node_ticket(task), [each.node.host for each in task.shares]
+        task = step.task
+        hosts = [each.node.host for each in task.shares]
         with self._member(task) as target:
             try:
-                with self.services.etcds.at(target, ticket) as etcd:
+                with self.services.etcds.at(target, step.ticket) as etcd:
                     status = etcd.look()
             except LoginRefused as error:
                 raise LoginRefused(f"{error}; {LOGIN_REMEDY}") from error
             wanted = build_member_backup_input(task, target, status)
 
-            def take_snapshot(services: Services) -> dict[str, str]:
-                with send_while_read(services, task.shares, ticket, status.db_bytes) as copy_to_nodes:
+            def take_snapshot(services: Services) -> Facts:
+                with send_while_read(services, task.shares, step.ticket, status.db_bytes) as copy_to_nodes:
                     steps = replace(self.snapshots, services=services, copy_compressed=copy_to_nodes)
-                    manifest = steps.taken(wanted, ticket, services.tick)
+                    manifest = steps.taken(step.with_task(wanted))
                 return TakenSnapshot(build_snapshot_ref(manifest, task.snapshot.identities)).encode()
 
             is_distant = self.services.links.find_farthest(hosts).is_distant
             with self.unsent.pause_for_restore() if is_distant else nullcontext():
-                facts = self.services.store_nearby(take_snapshot, hosts)
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+                return self.services.store_nearby(take_snapshot, hosts)
 
-    @activity.defn(name="members.upload", no_thread_cancel_exception=True)
-    def upload(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.upload")
+    def upload(self, step: ClusterStep) -> Facts:
         """Move the snapshot from the state directory into the store. After a failure, the daemon does that later."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        task = step.task
         assert task.store, "a restore always has one"
         directory = task.snapshot.key.rpartition("/")[0]
         try:
             self.unsent.send_now(task.store)
             # The snapshot may wait on the machine of another daemon.
-            stored = self.services.stores.at(task.store, build_node_ticket(task)).ls(f"{directory}/")
+            stored = self.services.stores.at(task.store, step.ticket).ls(f"{directory}/")
             delivery = Delivery(uploaded=any(each.key == join_key(directory, MANIFEST_FILE) for each in stored))
         except QuorateError as error:
             delivery = Delivery(unsent=str(error))
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=delivery.encode())
+        return delivery.encode()
 
-    @activity.defn(name="members.log_in", no_thread_cancel_exception=True)
-    def log_in(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.log_in")
+    def log_in(self, step: ClusterStep) -> None:
         """Log in as root to a temporary etcd on a copy of the staged data.
 
         It has the snapshot's users and passwords.
         """
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
         try:
-            with self._member(task) as target, self.services.etcds.at(target, build_node_ticket(task)) as etcd:
+            with self._member(step.task) as target, self.services.etcds.at(target, step.ticket) as etcd:
                 etcd.look()
                 etcd.hash_kv(0)  # the only request of a verification that requires root
         except LoginRefused as error:
-            if task.source:
+            if step.task.source:
                 raise LoginRefused(f"{error}; {LOGIN_REMEDY}") from error
             raise Refusal(
-                f"the snapshot of {task.snapshot.created_at} refuses our login, so the restored cluster could "
+                f"the snapshot of {step.task.snapshot.created_at} refuses our login, so the restored cluster could "
                 f"not be verified: {error}; nothing was stopped",
                 next=advise(
                     "config validate", comment="after you set the user and password of that time in etcd.auth"
                 ),
             ) from error
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
 
     @contextmanager
     def _member(self, task: ClusterStepInput) -> Iterator[EtcdTarget]:

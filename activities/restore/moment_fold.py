@@ -9,25 +9,20 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
-from temporalio import activity
-
 from activities.attempt import show_transfer
 from activities.continuous.moment_snapshot import FoldedSnapshot, open_snapshot
 from activities.engine.services import Services
+from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.restore.early_staging import send_while_read
-from activities.restore.node_activities import build_node_ticket
 from activities.streams.checksums import StreamChecksum
 from activities.streams.compression import compress_zstd
 from activities.streams.encryption import encrypt_stream
 from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import ENCRYPTED_SNAPSHOT_FILE, SNAPSHOT_FILE, parse_manifest, read_small_object
-from quorate.converge import Heartbeat, Receipt
 from quorate.engine.approved_plan import SnapshotRef
-from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Leftover, TakenSnapshot
 from quorate.errors import Corrupt, Missing, QuorateError
 from quorate.ports import ObjectStore
-from quorate.remote.command import Ticket
 from quorate.restore.moments import get_fold_prefix, hash_manifest
 
 PREFETCHED_CHUNKS = 4
@@ -37,45 +32,40 @@ PREFETCHED_CHUNKS = 4
 class MomentActivities:
     services: Services
 
-    @activity.defn(name="moment.fold", no_thread_cancel_exception=True)
-    def fold_moment(self, task: ClusterStepInput) -> Receipt:
+    @define_step("moment.fold")
+    def fold_moment(self, step: ClusterStep) -> Facts:
         """Store the snapshot of the moment. It is folded once, and every node checks it when it is staged."""
-        started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
 
-        def fold(services: Services) -> dict[str, str]:
-            steps = MomentActivities(services)
-            snapshot = steps.store_fold(task, ticket, services.tick)
-            return TakenSnapshot(snapshot).encode()
+        def fold(services: Services) -> Facts:
+            return TakenSnapshot(MomentActivities(services).store_fold(step)).encode()
 
-        facts = self.services.store_nearby(fold, [each.node.host for each in task.shares])
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+        return self.services.store_nearby(fold, [each.node.host for each in step.task.shares])
 
-    @activity.defn(name="moment.discard", no_thread_cancel_exception=True)
-    def discard_folds(self, task: ClusterStepInput) -> Receipt:
+    @define_step("moment.discard")
+    def discard_folds(self, step: ClusterStep) -> Facts:
         """Remove the folded snapshots of the cluster. A failure is only reported, because it harms no restore.
 
         The operation has claimed the nodes, so any other folded snapshot is one that an aborted restore has left.
         """
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
-        prefix, store = get_fold_prefix(task.cluster), self._open_store(task, build_node_ticket(task))
-        facts = {}
+        prefix, store = get_fold_prefix(step.task.cluster), self._open_store(step)
         try:
             remove_objects(store, prefix)
         except QuorateError as error:
-            facts = Leftover(
+            return Leftover(
                 f"a folded snapshot stays in the store under {prefix}, and you can delete it: {error}"
             ).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+        return {}
 
-    def store_fold(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> SnapshotRef:
+    def store_fold(self, step: ClusterStep) -> SnapshotRef:
+        task = step.task
         assert task.moment, "only a plan with a moment has this step"
         source, planned, services = task.moment, task.snapshot, self.services
-        store = self._open_store(task, ticket)
+        store = self._open_store(step)
         backup = parse_manifest(read_small_object(store, source.manifest_key), source.manifest_key)
         if hash_manifest(backup) != source.manifest_sha256:
             raise Corrupt(f"{source.manifest_key} has changed since the plan was made; nothing was stopped")
         name = ENCRYPTED_SNAPSHOT_FILE if planned.recipients else SNAPSHOT_FILE
-        key = f"{get_fold_prefix(task.cluster)}{task.operation}/{ticket.turn}-{ticket.attempt}-{name}"
+        key = f"{get_fold_prefix(task.cluster)}{task.operation}/{step.ticket.turn}-{step.ticket.attempt}-{name}"
         stored = StreamChecksum()
         with (
             open_snapshot(
@@ -86,13 +76,13 @@ class MomentActivities:
                 source.moment,
                 signers=services.find_signers(task.cluster),
                 directory=services.fold_directory,
-                tick=tick,
+                tick=step.tick,
             ) as snapshot,
-            send_while_read(services, task.shares, ticket, snapshot.size_bytes) as copy_to_nodes,
-            prefetch_chunks(snapshot.read_chunks(), PREFETCHED_CHUNKS, tick) as chunks,
+            send_while_read(services, task.shares, step.ticket, snapshot.size_bytes) as copy_to_nodes,
+            prefetch_chunks(snapshot.read_chunks(), PREFETCHED_CHUNKS, step.tick) as chunks,
         ):
             compressed = copy_to_nodes(compress_zstd(show_transfer("folded", chunks, snapshot.size_bytes)))
-            store.put(key, stored.of(encrypt_stream(services.cipher, compressed, planned.recipients)), tick)
+            store.put(key, stored.of(encrypt_stream(services.cipher, compressed, planned.recipients)), step.tick)
             folded = snapshot.manifest
         return replace(
             planned,
@@ -107,9 +97,9 @@ class MomentActivities:
             is_examined=isinstance(snapshot, FoldedSnapshot) or planned.is_examined,
         )
 
-    def _open_store(self, task: ClusterStepInput, ticket: Ticket) -> ObjectStore:
-        assert task.store, "a restore always has one"
-        return self.services.stores.at(task.store, ticket)
+    def _open_store(self, step: ClusterStep) -> ObjectStore:
+        assert step.task.store, "a restore always has one"
+        return self.services.stores.at(step.task.store, step.ticket)
 
 
 def remove_objects(store: ObjectStore, prefix: str) -> None:

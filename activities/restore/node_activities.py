@@ -1,13 +1,12 @@
 """Activities on one node. Each passes a decision function to the common loop in `converge`."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from temporalio import activity
-
 from activities.attempt import track_transfer
 from activities.engine.services import Services
+from activities.engine.step_context import Facts, NodeStep, define_step
 from activities.restore.quorum_watch import QuorumWatch
 from activities.streams.checksums import verify_sha256
 from activities.streams.compression import decompress_any
@@ -21,7 +20,7 @@ from quorate.continuous.restored_state import RestoredState
 from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, Wait, converge, require_success
 from quorate.distributions.old_token import TokenFiles
 from quorate.engine.approved_plan import SnapshotRef
-from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_input import NodeStepInput
 from quorate.engine.step_results import ClientWrites, NodeRelease, StagedData
 from quorate.errors import CommandFailed, DidNotConverge, Refusal
 from quorate.link import SURVEY_ROUND_TRIPS
@@ -38,7 +37,7 @@ from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import merge_acts
 from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
-from quorate.remote.command import Command, Ticket
+from quorate.remote.command import Command
 from quorate.remote.disk_sync import list_missing_syncs
 from quorate.restore.client_writes import build_whole_log_command, count_client_writes
 from quorate.restore.exited_member import (
@@ -50,16 +49,6 @@ from quorate.restore.exited_member import (
 )
 
 LAST_TURN = 10**9  # above every turn that an operation can reach by adoptions
-# These activities write nothing to etcd's disk and start nothing, so they also run while that disk is not mounted.
-WORK_WITHOUT_DISK = (
-    *("nodes.claim", "nodes.inherit", "nodes.note", "nodes.bar", "nodes.fence", "nodes.release"),
-    *("nodes.shut_out", "nodes.let_in", "nodes.unequip", "certificates."),
-)
-
-
-def define_activity(name: str) -> Callable[..., Callable[..., Receipt]]:
-    """Define an activity by its name for Temporal. A cancel takes effect between actions, never within one."""
-    return activity.defn(name=name, no_thread_cancel_exception=True)
 
 
 @dataclass(frozen=True)
@@ -68,28 +57,30 @@ class NodeActivities:
     readings: SharedReads = field(default_factory=SharedReads)
     restored_states: dict[str, RestoredState] = field(default_factory=dict)  # by cluster, for the followers
 
-    @define_activity("nodes.claim")
-    def claim(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.claim")
+    def claim(self, step: NodeStep) -> Receipt:
         """Claim the node, and store there what a takeover needs: see `quorate adopt`."""
+        task = step.task
         look = task.claim.look() | task.operation_files.look()
         return self._converge(
-            task, look, lambda seen, s: merge_acts([task.claim.hold(seen, s), task.operation_files.write(seen)])
+            step, look, lambda seen, s: merge_acts([task.claim.hold(seen, s), task.operation_files.write(seen)])
         )
 
-    @define_activity("nodes.inherit")
-    def inherit(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.inherit")
+    def inherit(self, step: NodeStep) -> Receipt:
         """Release the claim of the adopted operation in its name, with a turn above all of its own."""
+        task = step.task
         if not task.share.inherits:
-            return Receipt(started=self.services.clock.time())
-        ticket = build_node_ticket(task)
-        former = replace(ticket, operation=task.share.inherits, turn=LAST_TURN)
-        host = self.services.hosts.at_on_behalf_of(task.share.node, task.inherited_claim.look(), ticket, former)
-        return self.converge_node(task, host, task.inherited_claim.release).receipt
+            return Receipt(started=step.started)
+        former = replace(step.ticket, operation=task.share.inherits, turn=LAST_TURN)
+        host = self.services.hosts.at_on_behalf_of(task.share.node, task.inherited_claim.look(), step.ticket, former)
+        return self.converge_node(step, host, task.inherited_claim.release).receipt
 
-    @define_activity("nodes.release")
-    def release(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.release")
+    def release(self, step: NodeStep) -> Receipt:
         """Release the node. As the last step there, it also reports which services should run and do not."""
-        self._start_exited_member(task, has_own_bar=False)
+        task = step.task
+        self._start_exited_member(step, has_own_bar=False)
         token_copy = TokenFiles(task.claim.home).archive
         arrivals = (task.data_dir.arrivals,) if task.undoes_restore else ()  # `take` and `fold` send to the nodes too
         look = (
@@ -110,77 +101,79 @@ class NodeActivities:
             )
 
         etcd = replace(task.share.etcd, before="active") if task.has_started_etcd else task.share.etcd
-        host = self.open_node(task, look)
+        host = self.open_node(step, look)
         seen: NodeState | None = host.look()
         if task.has_started_etcd and seen and NodeServices((etcd,)).down(seen):  # a reboot has stopped it since
             with suppress(CommandFailed, DidNotConverge, Refusal):
                 self.start(replace(task.with_open_ports(), patience_s=min(task.patience_s, START_WAIT_S)))
             seen = None
-        done = self.converge_node(task, host, left, seen)
+        done = self.converge_node(step, host, left, seen)
         down = NodeServices((etcd, *task.share.control)).down(done.seen)
         return replace(
             done.receipt, facts=NodeRelease(f"{task.share.node.name}: {', '.join(down)}" if down else None).encode()
         )
 
-    @define_activity("nodes.equip")
-    def equip(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.equip")
+    def equip(self, step: NodeStep) -> Receipt:
         """Provide the restore tool and etcd, if the plan needs them and found none on the node."""
-        started, began, ran = self.services.clock.time(), self.services.clock.monotonic(), tuple[ActRun, ...]()
+        task = step.task
+        ran = tuple[ActRun, ...]()
         if task.share.image:
-            ran = self._converge(task, task.image_programs.look(), task.image_programs.copy).ran
+            ran = self._converge(step, task.image_programs.look(), task.image_programs.copy).ran
         for each in task.uploaded_tools:
-            ran += self._push(task, each)
-        return Receipt(ran, started, self.services.clock.monotonic() - began)
+            ran += self._push(step, each)
+        return step.build_receipt(ran)
 
-    @define_activity("nodes.unequip")
-    def unequip(self, task: NodeStepInput) -> Receipt:
-        if not task.temporary_programs:
-            return Receipt(started=self.services.clock.time())
+    @define_step("nodes.unequip")
+    def unequip(self, step: NodeStep) -> Receipt:
+        if not step.task.temporary_programs:
+            return Receipt(started=step.started)
         look = Probe()
-        for each in task.temporary_programs:
+        for each in step.task.temporary_programs:
             look |= each.look()
         return self._converge(
-            task, look, lambda seen, s: merge_acts([each.remove(seen, s) for each in task.temporary_programs])
+            step, look, lambda seen, s: merge_acts([each.remove(seen, s) for each in step.task.temporary_programs])
         )
 
-    @define_activity("nodes.stage")
-    def stage(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.stage")
+    def stage(self, step: NodeStep) -> Receipt:
         """Send the snapshot to the node unless it is there, then restore it beside the live data."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        task = step.task
         look = (
             task.data_dir.look()
             | task.operation_files.look()
             | task.data_dir.look_for_room()
             | task.data_dir.get_incoming(task.snapshot.size_bytes).look()
         )
-        host = self.open_node(task, look)
+        host = self.open_node(step, look)
         seen = host.look()
         task.data_dir.require_surveyed_data(seen, task.share.data_inode)
         if task.data_dir.needs_snapshot(seen, task.snapshot.size_bytes):
-            self._send(task, host, seen)
+            self._send(step, host, seen)
         restored = build_restored(task)
 
         def decide_staging(now: NodeState, _waited_s: float) -> RemainingActs[Command]:
             arrival = task.data_dir.name_snapshot(now, task.snapshot.size_bytes)
             return merge_acts([arrival, task.operation_files.write(now), task.data_dir.stage(restored, now)])
 
-        done = self.converge_node(task, host, decide_staging, seen)
-        self._settle(task.data_dir.folders, host, done)
+        done = self.converge_node(step, host, decide_staging, seen)
+        self._sync_folders(step, task.data_dir.folders, host, done.receipt)
         facts = StagedData(done.seen.texts.get(task.data_dir.digest, "")).encode()
-        return Receipt(done.receipt.ran, started, self.services.clock.monotonic() - began, facts)
+        return step.build_receipt(done.receipt.ran, facts)
 
-    @define_activity("nodes.discard")
-    def discard(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.data_dir.look(), task.data_dir.discard)
+    @define_step("nodes.discard")
+    def discard(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.data_dir.look(), step.task.data_dir.discard)
 
-    @define_activity("nodes.bar")
-    def bar(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.bar")
+    def bar(self, step: NodeStep) -> Receipt:
         """Prevent restarts before anything stops.
 
         Reloading systemd and reading the disk then do not prolong the outage.
         """
+        task = step.task
         clients, units = task.share.clients, task.all_services
-        host = self.open_node(task, units.look() | clients.look())
+        host = self.open_node(step, units.look() | clients.look())
 
         def bar(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             witness = clients.add_witness(seen) if task.swaps_data and task.share.etcd.runs_control_plane else ()
@@ -188,78 +181,82 @@ class NodeActivities:
                 task, seen, merge_acts([units.bar(seen, waited_s), clients.close(seen, waited_s), witness])
             )
 
-        done = self.converge_node(task, host, bar)
+        done = self.converge_node(step, host, bar)
         if not task.snapshot.key:  # nothing is staged, or the member's snapshot is not taken yet
             return done.receipt
         if not task.had_quorum:  # the outage has begun, so one more reading would prolong it
             return done.receipt
-        warmed = require_success(host.do((task.data_dir.warm(),), self.services.tick))
+        warmed = require_success(host.do((task.data_dir.warm(),), step.tick))
         return replace(done.receipt, ran=(*done.receipt.ran, *warmed.ran))
 
-    @define_activity("nodes.unbar")
-    def unbar(self, task: NodeStepInput) -> Receipt:
-        clients, units = task.share.clients, task.all_services
+    @define_step("nodes.unbar")
+    def unbar(self, step: NodeStep) -> Receipt:
+        clients, units = step.task.share.clients, step.task.all_services
         look = units.look() | clients.look()
-        return self._converge(task, look, lambda seen, s: merge_acts([clients.admit(seen, s), units.unbar(seen, s)]))
+        return self._converge(step, look, lambda seen, s: merge_acts([clients.admit(seen, s), units.unbar(seen, s)]))
 
-    @define_activity("nodes.admit")
-    def admit(self, task: NodeStepInput) -> Receipt:
-        self._note_restore(task, is_admitted=True)
-        return self._converge(task, task.share.clients.look(), task.share.clients.admit_soon)
+    @define_step("nodes.admit")
+    def admit(self, step: NodeStep) -> Receipt:
+        self._note_restore(step.task, is_admitted=True)
+        return self._converge(step, step.task.share.clients.look(), step.task.share.clients.admit_soon)
 
-    @define_activity("nodes.note")
-    def note(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.note")
+    def note(self, step: NodeStep) -> Receipt:
         """Write down which services run now, for a later thaw."""
-        return self._converge(task, task.freeze_note.look(), task.freeze_note.write)
+        return self._converge(step, step.task.freeze_note.look(), step.task.freeze_note.write)
 
-    @define_activity("nodes.tidy")
-    def tidy(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.leftover_removal.look(), task.leftover_removal.remove)
+    @define_step("nodes.tidy")
+    def tidy(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.leftover_removal.look(), step.task.leftover_removal.remove)
 
-    @define_activity("nodes.fence")
-    def fence(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.fence")
+    def fence(self, step: NodeStep) -> Receipt:
+        task = step.task
+
         def decide_fence(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             return protect_source(task, seen, task.step_services.fence(seen, waited_s))
 
-        return self._durably(task, task.step_services.look(), decide_fence, task.step_services.folders)
+        return self._durably(step, task.step_services.look(), decide_fence, task.step_services.folders)
 
-    @define_activity("nodes.resume")
-    def resume(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.resume")
+    def resume(self, step: NodeStep) -> Receipt:
         """Start what ran before. etcd may need the space of the staged data, and the control plane needs etcd."""
-        if task.control:
-            self._start_exited_member(task, has_own_bar=True)
-            units = task.step_services
-            return self._start_processes(task, self.open_node(task, units.look()), units.resume)
-        if task.frees_staged_data:
-            self._free_staged_data(task)
-        return self._resume_etcd(task)
+        if step.task.control:
+            self._start_exited_member(step, has_own_bar=True)
+            units = step.task.step_services
+            return self._start_processes(step, self.open_node(step, units.look()), units.resume)
+        if step.task.frees_staged_data:
+            self._free_staged_data(step)
+        return self._resume_etcd(step)
 
-    def _free_staged_data(self, task: NodeStepInput) -> None:
+    def _free_staged_data(self, step: NodeStep) -> None:
         """Remove the staged data. A failed removal does not delay the start: the undo of `stage` reports it."""
 
         def discard(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            task.data_dir.check_pair(seen, restored=False)  # the removal takes the evidence for this check
-            return task.data_dir.discard(seen, waited_s)
+            step.task.data_dir.check_pair(seen, restored=False)  # the removal takes the evidence for this check
+            return step.task.data_dir.discard(seen, waited_s)
 
         with suppress(CommandFailed, DidNotConverge):
-            self._converge(task, task.data_dir.look(), discard)
+            self._converge(step, step.task.data_dir.look(), discard)
 
-    def _start_exited_member(self, task: NodeStepInput, *, has_own_bar: bool) -> None:
+    def _start_exited_member(self, step: NodeStep, *, has_own_bar: bool) -> None:
         """Start a member that the restore has not stopped itself.
 
         If it does not start, `release` reports that. A hold would keep the claims, and so prevent its repair.
         """
+        task = step.task
         if not task.undoes_restore:
             return
-        if needs_start(task, self.open_node(task, build_exit_probe(task)).look(), has_own_bar=has_own_bar):
+        if needs_start(task, self.open_node(step, build_exit_probe(task)).look(), has_own_bar=has_own_bar):
             node_plan = replace(task.share, peers=None)  # after a slow start, no later step would open the peer ports
             with suppress(CommandFailed, DidNotConverge, Refusal):
                 self.resume(
                     replace(task, share=node_plan, control=False, patience_s=min(task.patience_s, START_WAIT_S))
                 )
 
-    def _resume_etcd(self, task: NodeStepInput) -> Receipt:
+    def _resume_etcd(self, step: NodeStep) -> Receipt:
         """Admit clients first: an API server that resumes next may use another node's etcd."""
+        task = step.task
         clients, units = task.share.clients, task.step_services
         look = units.look() | build_exit_probe(task) | clients.look() | task.data_dir.look_for_pair()
 
@@ -270,11 +267,12 @@ class NodeActivities:
                 return resume_with_closed_peers(resumed, seen, waited_s)
             return clients.admit(seen, waited_s) or resumed.step_services.resume(seen, waited_s)
 
-        return self._start_processes(task, self.open_node(task, look), resume)
+        return self._start_processes(step, self.open_node(step, look), resume)
 
-    @define_activity("nodes.swap")
-    def swap(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.swap")
+    def swap(self, step: NodeStep) -> Receipt:
         """Put the staged data in place. A node that waits for its join has none yet, and only sets its own aside."""
+        task = step.task
         data = task.data_dir
 
         def swap(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
@@ -286,19 +284,19 @@ class NodeActivities:
             return cleared or merge_acts([task.operation_files.write(seen), data.swap(seen, waited_s)])
 
         self._require_silent_ports(task)
-        return self._rename_data(task, task.operation_files.look(), swap)
+        return self._rename_data(step, task.operation_files.look(), swap)
 
-    @define_activity("nodes.put_back")
-    def put_back(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.put_back")
+    def put_back(self, step: NodeStep) -> Receipt:
         def put_back(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
-            task.data_dir.require_own_names(seen, has_started=not task.frees_staged_data)
-            return task.data_dir.put_back(seen, waited_s)
+            step.task.data_dir.require_own_names(seen, has_started=not step.task.frees_staged_data)
+            return step.task.data_dir.put_back(seen, waited_s)
 
-        return self._rename_data(task, Probe(), put_back)
+        return self._rename_data(step, Probe(), put_back)
 
-    def _rename_data(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
+    def _rename_data(self, step: NodeStep, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
         """Rename no data under an etcd that runs. Somebody may have lifted the fence since it was laid."""
-        process = task.share.etcd
+        process, data = step.task.share.etcd, step.task.data_dir
         etcd = NodeServices((process,))
 
         def decide_renames(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
@@ -306,12 +304,12 @@ class NodeActivities:
             is_running = renames and (not process.seen(seen).gone or process.answers(seen))  # a pod outlives RKE2
             return (etcd.fence(seen, waited_s) if is_running else ()) or renames
 
-        return self._durably(task, look | task.data_dir.look() | etcd.look(), decide_renames, task.data_dir.folders)
+        return self._durably(step, look | data.look() | etcd.look(), decide_renames, data.folders)
 
-    @define_activity("nodes.count_writes")
-    def count_writes(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.count_writes")
+    def count_writes(self, step: NodeStep) -> Facts:
         """Count the writes that a rollback would discard. This leaves the claim as it is."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
+        task = step.task
         hosts, node, clients, writes = self.services.hosts, task.share.node, task.share.clients, 0
         seen = hosts.survey(node, clients.look() | task.data_dir.look())
         if not (task.share.etcd.runs_control_plane and clients.has_stayed_closed(seen)):
@@ -320,18 +318,19 @@ class NodeActivities:
             writes = hosts.process_output(
                 node,
                 build_whole_log_command(log),
-                build_node_ticket(task),
+                step.ticket,
                 lambda chunks: count_client_writes(decompress_any(chunks, f"the log of {node.name}")),
             )
-        return Receipt((), started, self.services.clock.monotonic() - began, ClientWrites(writes).encode())
+        return ClientWrites(writes).encode()
 
-    @define_activity("nodes.start")
-    def start(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.start")
+    def start(self, step: NodeStep) -> Receipt:
         """Start etcd or the control plane. If a unit does not start, the error quotes its journal."""
+        task = step.task
         if not task.control:
             self._require_silent_ports(task)
             self._note_restore(task, is_admitted=False)
-        host = self.open_node(task, task.step_services.look() | task.share.clients.look() | task.data_dir.look())
+        host = self.open_node(step, task.step_services.look() | task.share.clients.look() | task.data_dir.look())
 
         def start(seen: NodeState, waited_s: float) -> RemainingActs[Command]:
             if not task.control:
@@ -343,49 +342,50 @@ class NodeActivities:
             starts = close_peers_first(task, seen, task.step_services.start(seen, waited_s))
             return load_client_block(task, seen) or starts or open_peers(task, seen)
 
-        return self._start_processes(task, host, start)
+        return self._start_processes(step, host, start)
 
-    def _start_processes(self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command]) -> Receipt:
+    def _start_processes(self, step: NodeStep, host: RemoteNode, decide: Decide[NodeState, Command]) -> Receipt:
         """Run a loop that starts the processes of the step. If it fails, the error quotes their log."""
         try:
-            done = self.converge_node(task, host, decide)
+            done = self.converge_node(step, host, decide)
         except (DidNotConverge, CommandFailed) as error:
-            log = host.do((task.step_services.journal(),), self.services.tick).ran[0].tail
+            log = host.do((step.task.step_services.journal(),), step.tick).ran[0].tail
             raise type(error)(quote_log(error, log)) from error
-        return replace(done.receipt, ran=done.receipt.ran + self._settle(task.step_services.folders, host, done))
+        return self._sync_folders(step, step.task.step_services.folders, host, done.receipt)
 
-    @define_activity("nodes.kubelets")
-    def kubelets(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.kubelet_restart.look(), task.kubelet_restart.restart)
+    @define_step("nodes.kubelets")
+    def kubelets(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.kubelet_restart.look(), step.task.kubelet_restart.restart)
 
-    @define_activity("nodes.shut_out")
-    def shut_out(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.shut_out")
+    def shut_out(self, step: NodeStep) -> Receipt:
         """Block removed nodes, if the node has a firewall; the plan reports nodes without one."""
-        return self._change_block(task, task.block_rule.shut_out)
+        return self._change_block(step, step.task.block_rule.shut_out)
 
-    @define_activity("nodes.let_in")
-    def let_in(self, task: NodeStepInput) -> Receipt:
-        return self._change_block(task, task.block_rule.let_in)
+    @define_step("nodes.let_in")
+    def let_in(self, step: NodeStep) -> Receipt:
+        return self._change_block(step, step.task.block_rule.let_in)
 
-    @define_activity("nodes.unlist")
-    def unlist(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.etcd_servers_edit.look(), task.etcd_servers_edit.take_out)
+    @define_step("nodes.unlist")
+    def unlist(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.etcd_servers_edit.look(), step.task.etcd_servers_edit.take_out)
 
-    @define_activity("nodes.list_again")
-    def list_again(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.etcd_servers_edit.look(), task.etcd_servers_edit.put_back)
+    @define_step("nodes.list_again")
+    def list_again(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.etcd_servers_edit.look(), step.task.etcd_servers_edit.put_back)
 
-    @define_activity("nodes.replay")
-    def replay(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.replay")
+    def replay(self, step: NodeStep) -> Receipt:
         """Start a temporary etcd on a copy. If it cannot replay the log, the error quotes its journal."""
-        host = self.open_node(task, task.data_replay.look())
+        task = step.task
+        host = self.open_node(step, task.data_replay.look())
         if task.data_replay.scratch.release:
-            self._send_etcd(task, host)
+            self._send_etcd(step, host)
         try:
-            return self.converge_node(task, host, task.data_replay.start).receipt
+            return self.converge_node(step, host, task.data_replay.start).receipt
         except (DidNotConverge, CommandFailed) as error:
             queries = (task.data_replay.journal(), task.data_replay.build_fatal_query())
-            journal, fatal_lines = (host.do((each,), self.services.tick).ran[0].tail for each in queries)
+            journal, fatal_lines = (host.do((each,), step.tick).ran[0].tail for each in queries)
             damage = task.data_replay.explain_failure(task.share.node.name, fatal_lines)
             raise damage or DidNotConverge(quote_log(error, fatal_lines or journal)) from error
 
@@ -396,105 +396,104 @@ class NodeActivities:
             if message := describe_opened_ports(task.share.node.name, seen.dials):
                 raise Refusal(message, next=advise("page", "member-outside"))
 
-    def _change_block(self, task: NodeStepInput, decide: Decide[NodeState, Command]) -> Receipt:
+    def _change_block(self, step: NodeStep, decide: Decide[NodeState, Command]) -> Receipt:
         """Pass over a node on which the plan of a restore has found no working firewall."""
+        task = step.task
         if task.block_rule.absent.addresses and not (task.share.clients.firewall or task.replaced):
-            return Receipt(started=self.services.clock.time())
-        return self._converge(task, task.block_rule.look(), decide)
+            return Receipt(started=step.started)
+        return self._converge(step, task.block_rule.look(), decide)
 
-    def _send_etcd(self, task: NodeStepInput, host: RemoteNode) -> None:
+    def _send_etcd(self, step: NodeStep, host: RemoteNode) -> None:
         """Send the etcd of `etcd.programs` to the node, and check its version there."""
-        scratch, releases, tick = task.data_replay.scratch, self.services.releases, self.services.tick
+        scratch, releases = step.task.data_replay.scratch, self.services.releases
         program = releases.find_program(scratch.release, IMAGE_ETCD)
         chunks = releases.read_program(scratch.release, program)
-        send_program(host, program.get_upload(task.claim.home), chunks, tick)
-        scratch.check_version(host.do((build_flag_trial(scratch.binary, ()),), tick).ran[0].tail)
+        send_program(host, program.get_upload(step.task.claim.home), chunks, step.tick)
+        scratch.check_version(host.do((build_flag_trial(scratch.binary, ()),), step.tick).ran[0].tail)
 
-    @define_activity("nodes.forget")
-    def forget(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.data_replay.look(), task.data_replay.forget)
+    @define_step("nodes.forget")
+    def forget(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.data_replay.look(), step.task.data_replay.forget)
 
-    @define_activity("nodes.check")
-    def check(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.check")
+    def check(self, step: NodeStep) -> Receipt:
         """Test space, program, flags and files, which would otherwise fail after the point of no return."""
-        started, began, joining = self.services.clock.time(), self.services.clock.monotonic(), task.member_join
-        ran = require_success(self.open_node(task, joining.look()).do(joining.checks(), self.services.tick)).ran
+        joining = step.task.member_join
+        ran = require_success(self.open_node(step, joining.look()).do(joining.checks(), step.tick)).ran
         trial = joining.trial
-        host = self.open_node(task, trial.look())
-        ran += self._end(host, trial)
+        host = self.open_node(step, trial.look())
+        ran += self._end(step, host, trial)
         # A member that the others still block is admitted right before the removal, and cannot ask them until then.
-        for tried in (trial.serve(),) if task.absent else (trial.serve(), trial.ask()):
-            ran += host.do(tried, self.services.tick).ran
+        for tried in (trial.serve(),) if step.task.absent else (trial.serve(), trial.ask()):
+            ran += host.do(tried, step.tick).ran
             failed = ran[-1] if ran[-1].exit else None
-            journal = host.do((trial.journal(),), self.services.tick).ran[0].tail if failed else ""
-            ran += self._end(host, trial)
+            journal = host.do((trial.journal(),), step.tick).ran[0].tail if failed else ""
+            ran += self._end(step, host, trial)
             if failed:
                 why = find_exit_reason((*failed.tail.splitlines(), *journal.splitlines()))
-                effect = "" if task.is_waiting else "; nothing was stopped or removed"
+                effect = "" if step.task.is_waiting else "; nothing was stopped or removed"
                 raise DidNotConverge(
                     f"a new member could not join with the flags and files of {joining.joiner.process}: {why}{effect}"
                 )
-        return Receipt(ran, started, self.services.clock.monotonic() - began)
+        return step.build_receipt(ran)
 
-    def _end(self, host: RemoteNode, trial: MemberJoinTrial) -> tuple[ActRun, ...]:
+    def _end(self, step: NodeStep, host: RemoteNode, trial: MemberJoinTrial) -> tuple[ActRun, ...]:
         left = trial.end(host.look())
-        return require_success(host.do(left, self.services.tick)).ran if left else ()
+        return require_success(host.do(left, step.tick)).ran if left else ()
 
-    @define_activity("nodes.join")
-    def join(self, task: NodeStepInput) -> Receipt:
+    @define_step("nodes.join")
+    def join(self, step: NodeStep) -> Receipt:
         """Start the new member. If it cannot join, the error quotes its journal."""
-        joining = task.member_join
-        host = self.open_node(task, joining.look())
+        joining = step.task.member_join
+        host = self.open_node(step, joining.look())
         if left := joining.forget(host.look()):
-            require_success(host.do(left, self.services.tick))
+            require_success(host.do(left, step.tick))
         try:
-            done = self.converge_node(task, host, joining.join)
+            done = self.converge_node(step, host, joining.join)
         except (DidNotConverge, CommandFailed) as error:
-            said = host.do((joining.journal(),), self.services.tick).ran[0].tail
+            said = host.do((joining.journal(),), step.tick).ran[0].tail
             raise DidNotConverge(quote_log(error, said)) from error
-        return replace(done.receipt, ran=done.receipt.ran + self._settle(task.data_dir.folders, host, done))
+        return self._sync_folders(step, step.task.data_dir.folders, host, done.receipt)
 
-    @define_activity("nodes.unjoin")
-    def unjoin(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.member_join.look(), task.member_join.undo)
+    @define_step("nodes.unjoin")
+    def unjoin(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.member_join.look(), step.task.member_join.undo)
 
-    def _converge(self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
-        return self.converge_node(task, self.open_node(task, look), decide).receipt
+    def _converge(self, step: NodeStep, look: Probe, decide: Decide[NodeState, Command]) -> Receipt:
+        return self.converge_node(step, self.open_node(step, look), decide).receipt
 
     def _durably(
-        self, task: NodeStepInput, look: Probe, decide: Decide[NodeState, Command], folders: tuple[str, ...]
+        self, step: NodeStep, look: Probe, decide: Decide[NodeState, Command], folders: tuple[str, ...]
     ) -> Receipt:
         """Run the loop, then sync these directories, so that all renames in them are on disk."""
-        host = self.open_node(task, look)
-        done = self.converge_node(task, host, decide)
-        return replace(done.receipt, ran=done.receipt.ran + self._settle(folders, host, done))
+        host = self.open_node(step, look)
+        return self._sync_folders(step, folders, host, self.converge_node(step, host, decide).receipt)
 
-    def _settle(
-        self, folders: tuple[str, ...], host: RemoteNode, done: ConvergeResult[NodeState]
-    ) -> tuple[ActRun, ...]:
-        left = list_missing_syncs(folders, done.receipt.ran)
-        return require_success(host.do(left, self.services.tick)).ran if left else ()
+    def _sync_folders(self, step: NodeStep, folders: tuple[str, ...], host: RemoteNode, receipt: Receipt) -> Receipt:
+        """Sync the directories that the commands of the receipt have not synced, and add that to it."""
+        left = list_missing_syncs(folders, receipt.ran)
+        return replace(receipt, ran=receipt.ran + require_success(host.do(left, step.tick)).ran) if left else receipt
 
     def converge_node(
-        self, task: NodeStepInput, host: RemoteNode, decide: Decide[NodeState, Command], seen: NodeState | None = None
+        self, step: NodeStep, host: RemoteNode, decide: Decide[NodeState, Command], seen: NodeState | None = None
     ) -> ConvergeResult[NodeState]:
-        patience_s = host.link.extend_wait(task.patience_s, SURVEY_ROUND_TRIPS)
-        tick = QuorumWatch(self.services, task.voters, build_node_ticket(task)).tick
-        return converge(host, decide, patience_s, self.services.clock, tick, seen=seen)
+        patience_s = host.link.extend_wait(step.task.patience_s, SURVEY_ROUND_TRIPS)
+        watch = QuorumWatch(self.services, step.task.voters, step.ticket)
+        return converge(host, decide, patience_s, step.clock, watch.tick, seen=seen)
 
-    def open_node(self, task: NodeStepInput, look: Probe) -> RemoteNode:
-        return self.services.hosts.at(task.share.node, look, build_node_ticket(task))
+    def open_node(self, step: NodeStep, look: Probe) -> RemoteNode:
+        return self.services.hosts.at(step.task.share.node, look, step.ticket)
 
-    def _push(self, task: NodeStepInput, pushed: UploadedTool) -> tuple[ActRun, ...]:
+    def _push(self, step: NodeStep, pushed: UploadedTool) -> tuple[ActRun, ...]:
         """Send a program. It is verified while it is read from the store, and again on the node."""
-        host, ticket = self.open_node(task, pushed.look()), build_node_ticket(task)
+        host = self.open_node(step, pushed.look())
         if (tool := pushed.tool).is_local:
             program = ReleaseProgram(tool.program, tool.size_bytes, tool.sha256)
             chunks = self.services.releases.read_program(tool.key, program)
-            send_program(host, pushed, chunks, self.services.tick)
-            return self.converge_node(task, host, pushed.proved).receipt.ran
-        placed = send_restore_tool(host, pushed, self.services.stores.at(task.store, ticket), self.services.tick)
-        return (*placed, *self.converge_node(task, host, pushed.proved).receipt.ran)
+            send_program(host, pushed, chunks, step.tick)
+            return self.converge_node(step, host, pushed.proved).receipt.ran
+        placed = send_restore_tool(host, pushed, self.services.stores.at(step.task.store, step.ticket), step.tick)
+        return (*placed, *self.converge_node(step, host, pushed.proved).receipt.ran)
 
     def _note_restore(self, task: NodeStepInput, *, is_admitted: bool) -> None:
         """Tell the follower what the cluster begins with. It recognises that state only by its raised revision."""
@@ -517,10 +516,11 @@ class NodeActivities:
             is_admitted=is_admitted,
         )
 
-    def _send(self, task: NodeStepInput, host: RemoteNode, seen: NodeState) -> None:
+    def _send(self, step: NodeStep, host: RemoteNode, seen: NodeState) -> None:
         """Send what the node lacks of the snapshot. It is verified while it is read from the store."""
+        task = step.task
         snapshot, file = task.snapshot, task.data_dir.get_incoming(task.snapshot.size_bytes)
-        store = self.services.stores.at(task.store, build_node_ticket(task))
+        store = self.services.stores.at(task.store, step.ticket)
 
         def read_chunks() -> Iterator[bytes]:
             chunks = self.readings.of(
@@ -536,7 +536,7 @@ class NodeActivities:
         source = FileSource(snapshot.key, read_chunks, check, is_zstd=True, zstd_bytes=snapshot.stored_bytes)
         damage = DamageCheck(store, self.services.cipher, snapshot.key, snapshot.recipients, snapshot.identities)
         with damage.watch_errors():
-            send_file(host, seen, file, source, self.services.tick)
+            send_file(host, seen, file, source, step.tick)
 
     def _clear(self, stored: Iterator[bytes], snapshot: SnapshotRef) -> Iterator[bytes]:
         """Verify the stored bytes, and decrypt them if necessary."""
@@ -607,18 +607,3 @@ def build_restored(task: NodeStepInput) -> RestoreCommand:
         additions=() if data.mounted else node_plan.etcd.build_staging_commands(data.live, data.part),
         is_examined=task.snapshot.is_examined,
     )
-
-
-def build_node_ticket(task: NodeStepInput | ClusterStepInput) -> Ticket:
-    info = activity.info()
-    verb, directories = task.verb or info.activity_type, list_needed_directories(task, info.activity_type)
-    return Ticket(task.operation, task.turn, info.attempt, task.step, task.actor, verb, directories=directories)
-
-
-def list_needed_directories(task: NodeStepInput | ClusterStepInput, verb: str) -> tuple[str, ...]:
-    """List the directories whose disks have to be mounted. The release of an undone restore may start etcd."""
-    may_start = isinstance(task, NodeStepInput) and task.undoes_restore and verb == "nodes.release"
-    if verb.startswith(WORK_WITHOUT_DISK) and not may_start:
-        return ()
-    node_plans = (task.share,) if isinstance(task, NodeStepInput) else task.shares
-    return tuple(dict.fromkeys(path for each in node_plans for path in (each.data_dir, each.wal_dir) if path))

@@ -5,13 +5,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 from urllib.parse import urlsplit
 
-from activities.engine.audited import AuditWriter
-from activities.restore.node_activities import define_activity
+from activities.engine.step_context import ClusterStep, define_step
 from activities.rolling.certificate_rotation import CertificateActivities
 from activities.rolling.member_restart import RestartActivities
 from activities.rolling.other_etcds import list_other_clusters
-from activities.rolling.rolling_cluster import RollingCluster, RollingServices
-from quorate.converge import Receipt
+from activities.rolling.rolling_cluster import RollingActivities, RollingCluster
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import Failed, Refusal
@@ -35,68 +33,20 @@ NEW_CERTIFICATE = "authority.crt"  # in the operation's directory on every node
 
 
 @dataclass(frozen=True)
-class AuthorityActivities:
-    rolling: RollingServices
+class AuthorityActivities(RollingActivities):
     leaves: CertificateActivities
     restarts: RestartActivities
 
-    @define_activity("authority.make")
-    def make(self, task: ClusterStepInput) -> Receipt:
+    @define_step("authority.make")
+    def make(self, step: ClusterStep) -> None:
         """Make the authority. Every attempt makes another one: nothing uses it yet."""
-        return self.rolling.run(task, self._make)
-
-    @define_activity("authority.discard")
-    def discard(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, self._discard)
-
-    @define_activity("authority.sign")
-    def sign(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(
-            task, lambda at: self._open_signer(at).sign_all(use_new_key(task), at.ticket, at.tick)
-        )
-
-    @define_activity("authority.trust_own")
-    def trust_own(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, self._trust_own)
-
-    @define_activity("authority.restore_own")
-    def restore_own(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(
-            task, lambda _: self.leaves.files.put_back(list_own_authorities(task), task.operation)
-        )
-
-    @define_activity("authority.trust")
-    def trust(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda at: self.restarts.restart_node(at, partial(change_trust, add_new)))
-
-    @define_activity("authority.accepted")
-    def accepted(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, prove_accepted)
-
-    @define_activity("authority.renew_own")
-    def renew_own(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, self._renew_own)
-
-    @define_activity("authority.distrust")
-    def distrust(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda at: self.restarts.restart_node(at, partial(change_trust, drop_former)))
-
-    @define_activity("authority.refused")
-    def refused(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, prove_refused)
-
-    @define_activity("authority.finish")
-    def finish(self, task: ClusterStepInput) -> Receipt:
-        """Put the new key into place, and let Quorate trust the new authority alone. The old files stay beside."""
-        return self.rolling.run(task, self._finish)
-
-    def _make(self, cluster: RollingCluster) -> None:
+        cluster = self.rolling.open_cluster(step)
         task, holders = cluster.task, get_places(cluster).holders
         known = self.leaves.read_authorities({each.member: each.node for each in task.shares}, holders[0])
         former = next((each for each in PEM_BLOCK.findall(known) if is_former(cluster, each)), "")
         if not former:
             raise Refusal(f"{holders[0].cert} no longer has the authority that was planned")
-        key, pem = self.leaves.composer.make_authority(former, cluster.services.clock.time())
+        key, pem = self.leaves.composer.make_authority(former, cluster.clock.time())
         for node_plan in task.shares:
             cluster.run_commands(
                 node_plan.member,
@@ -110,30 +60,65 @@ class AuthorityActivities:
             else:
                 record_here(cluster, ("write", staged), partial(self.leaves.files.write, staged, key, like=path))
 
-    def _discard(self, cluster: RollingCluster) -> None:
-        for holder in get_places(cluster).holders:
-            staged = format_staged_key(holder.key, cluster.task.operation)
-            if holder.member:
-                cluster.run_commands(holder.member, Command(("rm", "-f", staged)))
-            else:
-                record_here(
-                    cluster, ("remove", staged), partial(self.leaves.files.remove, get_reference_path(staged))
-                )
+    @define_step("authority.discard")
+    def discard(self, step: ClusterStep) -> None:
+        self._discard(self.rolling.open_cluster(step))
 
-    def _open_signer(self, cluster: RollingCluster) -> CertificateActivities:
-        return replace(self.leaves, successor=read_new_authority(cluster))
+    @define_step("authority.sign")
+    def sign(self, step: ClusterStep) -> None:
+        self._open_signer(self.rolling.open_cluster(step)).sign(step.with_task(use_new_key(step.task)))
 
-    def _trust_own(self, cluster: RollingCluster) -> None:
+    @define_step("authority.trust_own")
+    def trust_own(self, step: ClusterStep) -> None:
+        cluster = self.rolling.open_cluster(step)
         files, paths = self.leaves.files, list_own_authorities(cluster.task)
         texts = {path: add_new(cluster, files.read(path).decode("latin-1")).encode("latin-1") for path in paths}
         record_here(cluster, ("trust", *paths), partial(files.replace, texts, cluster.task.operation))
 
-    def _renew_own(self, cluster: RollingCluster) -> None:
-        if left := tuple(self._open_signer(cluster).renew_all_own(use_new_key(cluster.task), cluster.ticket)):
+    @define_step("authority.restore_own")
+    def restore_own(self, step: ClusterStep) -> None:
+        self.rolling.open_cluster(step)  # this step, too, has to be in the claims
+        self.leaves.files.put_back(list_own_authorities(step.task), step.task.operation)
+
+    @define_step("authority.trust")
+    def trust(self, step: ClusterStep) -> None:
+        self.restarts.restart_node(self.rolling.open_cluster(step), partial(change_trust, add_new))
+
+    @define_step("authority.accepted")
+    def accepted(self, step: ClusterStep) -> None:
+        cluster = self.rolling.open_cluster(step)
+        for name, address, pair in list_ports(cluster):
+            if not is_accepted(cluster, name, address, pair.staged(pair.renewal.cert), pair.staged(pair.renewal.key)):
+                raise Failed(f"{address} of {name} does not accept a certificate of the new authority")
+
+    @define_step("authority.renew_own")
+    def renew_own(self, step: ClusterStep) -> None:
+        cluster = self.rolling.open_cluster(step)
+        if left := tuple(self._open_signer(cluster).renew_all_own(step.with_task(use_new_key(step.task)))):
             raise Refusal("; ".join(left))
         cluster.settle(0.0)
 
-    def _finish(self, cluster: RollingCluster) -> None:
+    @define_step("authority.distrust")
+    def distrust(self, step: ClusterStep) -> None:
+        self.restarts.restart_node(self.rolling.open_cluster(step), partial(change_trust, drop_former))
+
+    @define_step("authority.refused")
+    def refused(self, step: ClusterStep) -> None:
+        """See each port take the new pair and refuse the old one, unless it asks no client for a certificate."""
+        cluster = self.rolling.open_cluster(step)
+        for name, address, pair in list_ports(cluster):
+            accepts, live = partial(is_accepted, cluster, name, address), (pair.renewal.cert, pair.renewal.key)
+            if not accepts(*live):
+                raise Failed(f"{address} of {name} does not accept a certificate of the new authority")
+            if accepts(*map(pair.kept, live)) and not accepts():
+                raise Failed(f"{address} of {name} still accepts a certificate of the old authority")
+        for other in list_other_clusters(cluster):
+            other.settle(0.0)
+
+    @define_step("authority.finish")
+    def finish(self, step: ClusterStep) -> None:
+        """Put the new key into place, and let Quorate trust the new authority alone. The old files stay beside."""
+        cluster = self.rolling.open_cluster(step)
         files, operation = self.leaves.files, cluster.task.operation
         holders, last = get_places(cluster).holders, f"{operation}-last"
         for holder in (each for each in holders if each.member):
@@ -152,6 +137,19 @@ class AuthorityActivities:
             record_here(cluster, ("replace", *new), partial(files.replace, new, last))
         self._discard(cluster)
 
+    def _discard(self, cluster: RollingCluster) -> None:
+        for holder in get_places(cluster).holders:
+            staged = format_staged_key(holder.key, cluster.task.operation)
+            if holder.member:
+                cluster.run_commands(holder.member, Command(("rm", "-f", staged)))
+            else:
+                record_here(
+                    cluster, ("remove", staged), partial(self.leaves.files.remove, get_reference_path(staged))
+                )
+
+    def _open_signer(self, cluster: RollingCluster) -> CertificateActivities:
+        return replace(self.leaves, successor=read_new_authority(cluster))
+
 
 def get_places(cluster: RollingCluster) -> AuthorityPlaces:
     assert cluster.task.detail.authority, "the plan gives it to every step of this file"
@@ -159,10 +157,7 @@ def get_places(cluster: RollingCluster) -> AuthorityPlaces:
 
 
 def record_here(cluster: RollingCluster, argv: tuple[str, ...], act: Callable[[], None]) -> None:
-    services = cluster.services
-    AuditWriter(
-        services.journals(cluster.task.operation), cluster.ticket, "this machine", services.clock
-    ).record_call(argv, act)
+    cluster.services.open_audit(cluster.ticket, "this machine").record_call(argv, act)
 
 
 def list_own_authorities(task: ClusterStepInput) -> tuple[str, ...]:
@@ -224,21 +219,3 @@ def choose_pair(node_plan: NodePlan, *uses: str) -> LeafRenewal | None:
 
 def is_accepted(cluster: RollingCluster, name: str, address: str, *pair: str) -> bool:
     return bool(cluster.read_output(name, build_handshake(address, pair)).strip())
-
-
-def prove_accepted(cluster: RollingCluster) -> None:
-    for name, address, pair in list_ports(cluster):
-        if not is_accepted(cluster, name, address, pair.staged(pair.renewal.cert), pair.staged(pair.renewal.key)):
-            raise Failed(f"{address} of {name} does not accept a certificate of the new authority")
-
-
-def prove_refused(cluster: RollingCluster) -> None:
-    """See each port take the new pair and refuse the old one, unless it asks no client for a certificate."""
-    for name, address, pair in list_ports(cluster):
-        accepts, live = partial(is_accepted, cluster, name, address), (pair.renewal.cert, pair.renewal.key)
-        if not accepts(*live):
-            raise Failed(f"{address} of {name} does not accept a certificate of the new authority")
-        if accepts(*map(pair.kept, live)) and not accepts():
-            raise Failed(f"{address} of {name} still accepts a certificate of the old authority")
-    for other in list_other_clusters(cluster):
-        other.settle(0.0)

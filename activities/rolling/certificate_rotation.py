@@ -8,14 +8,11 @@ from dataclasses import dataclass
 from functools import partial
 from urllib.parse import urlsplit
 
-from temporalio import activity
-
-from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket, define_activity
-from quorate.converge import Decide, Heartbeat, Receipt, converge, require_success
+from activities.engine.step_context import ClusterStep, Facts, NodeStep, define_step
+from quorate.converge import Decide, Receipt, require_success
 from quorate.engine.approved_plan import NodePlan
-from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Leftover
 from quorate.errors import CommandFailed, Corrupt, Denied, DidNotConverge, QuorateError, Refusal
 from quorate.kubernetes.kubeconfig import parse_kubeconfig, replace_client_pair
@@ -47,127 +44,110 @@ class CertificateActivities:
     secrets: SecretResolver
     successor: str = ""  # the certificate of a new authority that signs instead of the present one
 
-    @activity.defn(name="certificates.sign", no_thread_cancel_exception=True)
-    def sign(self, task: ClusterStepInput) -> Receipt:
+    @define_step("certificates.sign")
+    def sign(self, step: ClusterStep) -> None:
         """Make and sign the new pairs of all nodes beside the old ones."""
-        started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        self.sign_all(task, ticket, self.services.tick)
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+        for node_plan in step.task.shares:
+            for renewal in node_plan.renews:
+                step.tick(f"{node_plan.member}: {renewal.cert}")
+                self._renew(step, node_plan.node, RenewedPair(renewal, step.task.operation))
 
-    @activity.defn(name="certificates.discard", no_thread_cancel_exception=True)
-    def discard(self, task: ClusterStepInput) -> Receipt:
+    @define_step("certificates.discard")
+    def discard(self, step: ClusterStep) -> None:
         """Remove the pairs that are not in place."""
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
-        for node_plan in task.shares:
-            left = NodeRenewals(node_plan.renews, task.operation)
-            host = self.services.hosts.at(node_plan.node, left.look(), build_node_ticket(task))
-            converge(host, left.discard, task.patience_s, self.services.clock, self.services.tick)
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+        for node_plan in step.task.shares:
+            left = NodeRenewals(node_plan.renews, step.task.operation)
+            host = self.services.hosts.at(node_plan.node, left.look(), step.ticket)
+            step.converge_host(host, left.discard, step.task.patience_s)
 
-    @activity.defn(name="certificates.renew_own", no_thread_cancel_exception=True)
-    def renew_own(self, task: ClusterStepInput) -> Receipt:
+    @define_step("certificates.renew_own")
+    def renew_own(self, step: ClusterStep) -> Facts:
         """Renew Quorate's own certificates in files of this machine. One that cannot be renewed here is reported."""
-        started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        left = tuple(self.renew_all_own(task, ticket))
-        facts = Leftover("; ".join(left) or None).encode()
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began, facts=facts)
+        left = tuple(self.renew_all_own(step))
+        return Leftover("; ".join(left) or None).encode()
 
-    @activity.defn(name="certificates.restore_own", no_thread_cancel_exception=True)
-    def restore_own(self, task: ClusterStepInput) -> Receipt:
-        started, began = self.services.clock.time(), self.services.clock.monotonic()
-        for credential in list_own_credentials(task):
-            self.files.put_back(credential, task.operation)
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+    @define_step("certificates.restore_own")
+    def restore_own(self, step: ClusterStep) -> None:
+        for credential in list_own_credentials(step.task):
+            self.files.put_back(credential, step.task.operation)
 
-    def renew_all_own(self, task: ClusterStepInput, ticket: Ticket) -> Iterator[str]:
+    def renew_all_own(self, step: ClusterStep) -> Iterator[str]:
         """Renew each credential, and describe those that stay as they are."""
-        journal = self.services.journals(task.operation)
+        task = step.task
+        pen = self.services.open_audit(step.ticket, "this machine")
         for paths in list_own_credentials(task):
-            pen = AuditWriter(journal, ticket, "this machine", self.services.clock)
             try:
                 if not all(self.files.is_replaced(path, task.operation) for path in paths):
-                    made = self._make_own(task, paths, ticket)
+                    made = self._make_own(step, paths)
                     pen.record_call(("renew", *paths), partial(self.files.replace, made, task.operation))
             except (Refusal, Denied, ValueError) as error:
                 yield f"{paths[-1]} was not renewed: {error}"
 
-    def _make_own(self, task: ClusterStepInput, paths: tuple[str, ...], ticket: Ticket) -> dict[str, bytes]:
+    def _make_own(self, step: ClusterStep, paths: tuple[str, ...]) -> dict[str, bytes]:
         """Make the new content of a key and its certificate, or of a kubeconfig with both."""
         text = self.files.read(paths[-1])
         old = text if len(paths) > 1 else parse_kubeconfig(text).certificate.data
         if (found := self.services.certificates.read(old.decode(errors="replace"))) is None:
             raise Refusal("it holds no certificate")
         private, public = self.composer.make_key(old.decode())
-        signed = self._issue(task, old.decode(), public, ticket, kubeadm=is_kubeadm(task, found)).encode()
+        signed = self._issue(step, old.decode(), public, kubeadm=is_kubeadm(step.task, found)).encode()
         return (
             dict(zip(paths, (private, signed), strict=True))
             if len(paths) > 1
             else {paths[0]: replace_client_pair(text, signed, private)}
         )
 
-    def _issue(self, task: ClusterStepInput, old: str, public: bytes, ticket: Ticket, *, kubeadm: bool) -> str:
+    def _issue(self, step: ClusterStep, old: str, public: bytes, *, kubeadm: bool) -> str:
         """Let the authority on a node sign that has signed the old certificate."""
+        task = step.task
         nodes = {node_plan.member: node_plan.node for node_plan in task.shares}
         known = (*(each for node_plan in task.shares for each in node_plan.authorities), *list_signers(task))
-        now = self.services.clock.time()
+        now = step.clock.time()
         for signer in dict.fromkeys(known):
             authorities = self.read_authorities(nodes, signer)
             if self.services.certificates.find_issuer(old, [authorities]):
                 unsigned = self.composer.compose(old, public, authorities, (), now, self.successor, kubeadm=kubeadm)
                 with suppress(Corrupt):  # the key is that of another authority in the same file
-                    return unsigned.complete(self._sign(nodes, signer, unsigned, ticket))
+                    return unsigned.complete(self._sign(nodes, signer, unsigned, step.ticket))
         raise Refusal("neither a node nor the inventory has the key of its authority")
 
-    @define_activity("certificates.place")
-    def place(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.renewals.place)
+    @define_step("certificates.place")
+    def place(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.renewals.place)
 
-    @define_activity("certificates.put_back")
-    def put_back(self, task: NodeStepInput) -> Receipt:
-        return self._converge(task, task.renewals.put_back)
+    @define_step("certificates.put_back")
+    def put_back(self, step: NodeStep) -> Receipt:
+        return self._converge(step, step.task.renewals.put_back)
 
-    @define_activity("certificates.check")
-    def check(self, task: NodeStepInput) -> Receipt:
+    @define_step("certificates.check")
+    def check(self, step: NodeStep) -> None:
         """Wait until both ports of the member show the new certificates, and it serves a linearizable read."""
-        started, began, ticket = self.services.clock.time(), self.services.clock.monotonic(), build_node_ticket(task)
-        self._await_served(task, ticket, self.services.tick)
-        return Receipt(started=started, duration_s=self.services.clock.monotonic() - began)
+        node_plan, deadline = step.task.share, step.start_deadline(step.task.patience_s)
+        query = build_served_query(list_served_pairs(node_plan))
+        if wrong := deadline.wait_until(lambda: self._find_defect(node_plan, query, step.ticket), POLL_S):
+            raise DidNotConverge(f"{node_plan.member}: {wrong}")
 
-    def _await_served(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        query, began = build_served_query(list_served_pairs(task.share)), self.services.clock.monotonic()
-        while wrong := self._find_defect(task.share, query, ticket):
-            if self.services.clock.monotonic() - began >= task.patience_s:
-                raise DidNotConverge(f"{task.share.member}: {wrong}")
-            tick(wrong)
-            self.services.clock.sleep(POLL_S)
-
-    def sign_all(self, task: ClusterStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        for node_plan in task.shares:
-            for renewal in node_plan.renews:
-                tick(f"{node_plan.member}: {renewal.cert}")
-                self._renew(task, node_plan.node, RenewedPair(renewal, task.operation), ticket, tick)
-
-    def _renew(self, task: ClusterStepInput, node: Node, pair: RenewedPair, ticket: Ticket, tick: Heartbeat) -> None:
+    def _renew(self, step: ClusterStep, node: Node, pair: RenewedPair) -> None:
         """Make one new pair. Its key stays on the node; Quorate reads the public half."""
-        renewal, nodes = pair.renewal, {node_plan.member: node_plan.node for node_plan in task.shares}
-        host = self.services.hosts.at(node, pair.look(), ticket)
+        renewal, nodes = pair.renewal, {node_plan.member: node_plan.node for node_plan in step.task.shares}
+        host = self.services.hosts.at(node, pair.look(), step.ticket)
         old = self._read_certificates(node, renewal.cert)
         found = self.services.certificates.read(old)
         if found is None or found.serial != renewal.serial:
             raise Refusal(f"{renewal.cert} on {node.name} is another certificate than the one that was planned")
         seen = host.look()
         if acts := pair.make_key(seen, self.composer.describe_key(old)):
-            seen = require_success(host.do(acts, tick)).seen or host.look()
+            seen = require_success(host.do(acts, step.tick)).seen or host.look()
         if pair.staged(renewal.cert) in seen.paths:
             return
         key = b"".join(self.services.hosts.read(node, build_public_key_command(pair.staged(renewal.key))))
         authorities = self.read_authorities(nodes, renewal.signer)
-        now = self.services.clock.time()
+        now = step.clock.time()
         unsigned = self.composer.compose(
-            old, key, authorities, renewal.adds, now, self.successor, kubeadm=is_kubeadm(task, found)
+            old, key, authorities, renewal.adds, now, self.successor, kubeadm=is_kubeadm(step.task, found)
         )
-        signed = unsigned.complete(self._sign(nodes, renewal.signer, unsigned, ticket))
-        require_success(host.do(pair.write_certificate(seen, signed), tick))
+        signed = unsigned.complete(self._sign(nodes, renewal.signer, unsigned, step.ticket))
+        require_success(host.do(pair.write_certificate(seen, signed), step.tick))
 
     def _read_certificates(self, node: Node, path: str) -> str:
         """Read the certificates of a file, and nothing else that may be in it."""
@@ -208,9 +188,9 @@ class CertificateActivities:
             return str(error)
         return ""
 
-    def _converge(self, task: NodeStepInput, decide: Decide[NodeState, Command]) -> Receipt:
-        host = self.services.hosts.at(task.share.node, task.renewals.look(), build_node_ticket(task))
-        return converge(host, decide, task.patience_s, self.services.clock, self.services.tick).receipt
+    def _converge(self, step: NodeStep, decide: Decide[NodeState, Command]) -> Receipt:
+        host = self.services.hosts.at(step.task.share.node, step.task.renewals.look(), step.ticket)
+        return step.converge_host(host, decide, step.task.patience_s).receipt
 
 
 def list_served_pairs(node_plan: NodePlan) -> tuple[ServedPair, ...]:

@@ -4,12 +4,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from activities.cluster.tunnels import ForwardedApis
-from activities.engine.audited import AuditWriter
-from activities.restore.node_activities import define_activity
+from activities.engine.step_context import ClusterStep, define_step
 from activities.rolling.membership_changes import promote_learner, remove_member
-from activities.rolling.rolling_cluster import RollingCluster, RollingServices
-from quorate.converge import Receipt
-from quorate.engine.step_input import ClusterStepInput
+from activities.rolling.rolling_cluster import RollingActivities, RollingCluster
 from quorate.errors import DidNotConverge
 from quorate.etcd.readiness import SETTLED_S
 from quorate.kubernetes.kubeadm_config import set_etcd_image
@@ -30,25 +27,36 @@ from quorate.rolling.api_servers import get_host
 
 
 @dataclass(frozen=True)
-class KubeadmActivities:
-    rolling: RollingServices
+class KubeadmActivities(RollingActivities):
     apis: ForwardedApis
 
-    @define_activity("kubeadm.join")
-    def join(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, join_node)
+    @define_step("kubeadm.join")
+    def join(self, step: ClusterStep) -> None:
+        """Run `kubeadm join`, unless it runs or has succeeded. What a failed one has left is removed first."""
+        cluster = self.rolling.open_cluster(step)
+        name, join = cluster.task.member, KubeadmJoin(cluster.task.operation, cluster.get_home())
+        if not join.is_under_way(cluster.claim(name, join.look())):
+            reset_node(cluster)
+            cluster.settle(SETTLED_S)
+            cluster.run_commands(name, *join.start(invite_node(cluster, join)))
+        try:
+            cluster.converge(name, join.look(), join.wait)
+        except DidNotConverge as error:
+            raise DidNotConverge("; ".join((str(error), *quote_logs(cluster, join)))) from error
+        run_on_present_node(cluster, join.revoke())
+        promote_learner(cluster)
 
-    @define_activity("kubeadm.reset")
-    def reset(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, reset_node)
+    @define_step("kubeadm.reset")
+    def reset(self, step: ClusterStep) -> None:
+        reset_node(self.rolling.open_cluster(step))
 
-    @define_activity("kubeadm.record")
-    def record(self, task: ClusterStepInput) -> Receipt:
+    @define_step("kubeadm.record")
+    def record(self, step: ClusterStep) -> None:
         """Record the members' URLs, or etcd's image or flags: kubeadm would bring back the old ones."""
-        return self.rolling.run(task, lambda cluster: cluster.insist(lambda: self._record(cluster)))
+        self.rolling.open_cluster(step).retry(lambda: self._record(step))
 
-    def _record(self, cluster: RollingCluster) -> None:
-        task, services = cluster.task, cluster.services
+    def _record(self, step: ClusterStep) -> None:
+        task = step.task
         url, image = task.api_urls[0], task.detail.release.image if task.detail.release else ""
         with self.apis.at(task.kubeconfig, url, [node_plan.node for node_plan in task.shares]) as api:
             old = api.read_kubeadm_config()
@@ -59,23 +67,8 @@ class KubeadmActivities:
             else:
                 new = set_etcd_image(old, image) if image else set_etcd_servers(old, task.detail.urls)
                 what = image or ",".join(task.detail.urls)
-            pen = AuditWriter(services.journals(task.operation), cluster.ticket, url, services.clock)
+            pen = self.services.open_audit(step.ticket, url)
             pen.record_call(("configmap", "kube-system/kubeadm-config", what), lambda: api.write_kubeadm_config(new))
-
-
-def join_node(cluster: RollingCluster) -> None:
-    """Run `kubeadm join`, unless it runs or has succeeded. What a failed one has left is removed first."""
-    name, join = cluster.task.member, KubeadmJoin(cluster.task.operation, cluster.get_home())
-    if not join.is_under_way(cluster.claim(name, join.look())):
-        reset_node(cluster)
-        cluster.settle(SETTLED_S)
-        cluster.run_commands(name, *join.start(invite_node(cluster, join)))
-    try:
-        cluster.converge(name, join.look(), join.wait)
-    except DidNotConverge as error:
-        raise DidNotConverge("; ".join((str(error), *quote_logs(cluster, join)))) from error
-    run_on_present_node(cluster, join.revoke())
-    promote_learner(cluster)
 
 
 def invite_node(cluster: RollingCluster, join: KubeadmJoin) -> str:
@@ -128,4 +121,4 @@ def remove_joined_member(cluster: RollingCluster) -> None:
 
 def run_on_present_node(cluster: RollingCluster, *commands: Command) -> None:
     """Repeat the commands, because an API server may pause after a change of the members."""
-    cluster.insist(lambda: cluster.run_commands(cluster.task.members[-1], *commands))
+    cluster.retry(lambda: cluster.run_commands(cluster.task.members[-1], *commands))

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 
+from activities.engine.deadlines import ignore_progress
 from activities.rolling.rolling_cluster import RollingCluster
 from quorate.errors import CommandFailed, Unreachable
 from quorate.node.firewall.api_drain import (
@@ -55,4 +56,4 @@ def end_drain(cluster: RollingCluster) -> None:
     """Let the API servers connect again. It sends no heartbeat, which would end a step that is being cancelled."""
     for each in cluster.task.detail.drains:
         with suppress(CommandFailed, Unreachable):
-            replace(cluster, tick=lambda _: None).run_commands(each.node, END_DRAIN)
+            replace(cluster, tick=ignore_progress).run_commands(each.node, END_DRAIN)

@@ -3,19 +3,16 @@
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 
-from temporalio import activity
-
 from activities.attempt import AttemptThreads
 from activities.continuous.change_log import open_change_log
 from activities.continuous.compaction_wait import ReadFollowerState, read_no_follower, wait_for_log
+from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.rolling.member_drain import drain_member, end_drain
-from activities.rolling.rolling_cluster import RollingCluster, RollingServices, find_leader
+from activities.rolling.rolling_cluster import RollingActivities, RollingCluster, find_leader
 from quorate.backup.catalogue import age
 from quorate.cluster.agreement import is_alarm_left_over
 from quorate.cluster.state import ClusterState
-from quorate.converge import Receipt
 from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
-from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Compaction, Defragmentation, MemberChange, QuotaState
 from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, QuorateError, Refusal, Unreachable
 from quorate.etcd.compaction import KEPT_S, choose_compaction
@@ -48,40 +45,14 @@ DRAIN_MARGIN_S = 30.0
 
 
 @dataclass(frozen=True)
-class MaintenanceActivities:
-    rolling: RollingServices
+class MaintenanceActivities(RollingActivities):
     samples: RevisionSamples
     read_follower_state: ReadFollowerState = read_no_follower
 
-    @activity.defn(name="members.compact", no_thread_cancel_exception=True)
-    def compact(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.compact")
+    def compact(self, step: ClusterStep) -> Facts:
         """Remove old revisions, and wait until every member has done it."""
-        return self.rolling.run(task, self._compact_history)
-
-    @activity.defn(name="members.defragment", no_thread_cancel_exception=True)
-    def defragment(self, task: ClusterStepInput) -> Receipt:
-        """Defragment one member while another one leads. One that has no free pages left is not blocked again."""
-        return self.rolling.run(task, self._defragment_member)
-
-    @activity.defn(name="members.disarm", no_thread_cancel_exception=True)
-    def disarm(self, task: ClusterStepInput) -> Receipt:
-        """Disarm NOSPACE and no other alarm, if every member is well below its quota.
-
-        Otherwise the fact `full` says what fills it. The fact `tight` does so if it will soon be full again.
-        """
-        return self.rolling.run(task, self._disarm_nospace)
-
-    @activity.defn(name="members.disarm_corrupt", no_thread_cancel_exception=True)
-    def disarm_corrupt(self, task: ClusterStepInput) -> Receipt:
-        """Disarm CORRUPT if it names no present member, and the members hold the same data at this moment."""
-        return self.rolling.run(task, disarm_leftover_alarm)
-
-    @activity.defn(name="members.compare", no_thread_cancel_exception=True)
-    def compare(self, task: ClusterStepInput) -> Receipt:
-        """Write through every member, and compare what they hold."""
-        return self.rolling.run(task, self._compare_hashes)
-
-    def _compact_history(self, cluster: RollingCluster) -> dict[str, str]:
+        cluster = self.rolling.open_cluster(step)
         readings = cluster.look()
         seen = get_statuses(readings)
         if not seen:
@@ -91,15 +62,15 @@ class MaintenanceActivities:
         revision = self._choose_revision(cluster, seen, nospace=nospace, near_quota=near_quota)
         if nospace:
             preload_databases(cluster)
-        services, warning = self.rolling.services, ""
+        warning = ""
         if revision:
             revision, warning = wait_for_log(
                 self.read_follower_state,
                 cluster.task.cluster,
                 revision,
                 is_urgent=nospace or near_quota,
-                clock=services.clock,
-                tick=services.tick,
+                clock=step.clock,
+                tick=step.tick,
             )
         if revision:
             with cluster.member(find_leader(seen)) as etcd:
@@ -109,22 +80,10 @@ class MaintenanceActivities:
         cluster.settle(AGAIN_S, cluster.task.patience_s)
         return Compaction(revision, change_log=warning or None).encode()
 
-    def _choose_revision(
-        self, cluster: RollingCluster, seen: dict[str, EtcdStatus], *, nospace: bool, near_quota: bool
-    ) -> int:
-        now, id_ = self.rolling.services.clock.time(), seen[find_leader(seen)].cluster_id
-        samples = self.samples.since(cluster.task.cluster, now - 2 * KEPT_S)
-        with cluster.member(find_leader(seen)) as etcd:
-            return choose_compaction(
-                etcd.linearizable_revision(),
-                (each for each in samples if each.cluster_id == id_),
-                etcd.read(KUBERNETES_KEY),
-                now,
-                nospace=nospace,
-                near_quota=near_quota,
-            )
-
-    def _defragment_member(self, cluster: RollingCluster) -> dict[str, str]:
+    @define_step("members.defragment")
+    def defragment(self, step: ClusterStep) -> Facts:
+        """Defragment one member while another one leads. One that has no free pages left is not blocked again."""
+        cluster = self.rolling.open_cluster(step)
         name = cluster.task.member
         node = cluster.claim(name, Probe(spaces=(cluster.node_plans[name].data_dir,)))
         end_drain(cluster)  # of an attempt that was cut off
@@ -147,7 +106,13 @@ class MaintenanceActivities:
         after = get_statuses(cluster.settle(0.0))[name]
         return Defragmentation(before.db_bytes, after.db_bytes, undrained or None).encode()
 
-    def _disarm_nospace(self, cluster: RollingCluster) -> dict[str, str]:
+    @define_step("members.disarm")
+    def disarm(self, step: ClusterStep) -> Facts:
+        """Disarm NOSPACE and no other alarm, if every member is well below its quota.
+
+        Otherwise the fact `full` says what fills it. The fact `tight` does so if it will soon be full again.
+        """
+        cluster = self.rolling.open_cluster(step)
         readings = cluster.look()
         seen = get_statuses(readings)
         raised = list_nospace_members(seen)
@@ -168,10 +133,36 @@ class MaintenanceActivities:
         contents = describe_contents(cluster, readings, tight[0]) if tight else None
         return replace(state, disarmed=", ".join(disarmed), tight=contents).encode()
 
-    def _compare_hashes(self, cluster: RollingCluster) -> dict[str, str]:
-        """Try again while a compaction is under way: hashes are comparable only at one compact revision."""
-        clock = self.rolling.services.clock
-        until = clock.monotonic() + cluster.task.patience_s
+    @define_step("members.disarm_corrupt")
+    def disarm_corrupt(self, step: ClusterStep) -> Facts:
+        """Disarm CORRUPT if it names no present member, and the members hold the same data at this moment.
+
+        NOSPACE is disarmed with it, and the next write that does not fit raises that again.
+        Before 3.6, the end of one alarm lifts the other until a member restarts. That member would then reject writes
+        that the others apply.
+        """
+        cluster = self.rolling.open_cluster(step)
+        statuses = cluster.statuses()
+        if silent := sorted(cluster.node_plans.keys() - statuses.keys()):
+            raise Unreachable(f"{', '.join(silent)} does not answer, so the members were not compared")
+        seen, disarmed = ClusterState({}, dict(statuses)), tuple[str, ...]()
+        if seen.corrupt_ids:  # an earlier attempt may have disarmed it
+            if not is_alarm_left_over(seen, hashes := cluster.hash(statuses)):
+                raise Refusal(f"the alarm CORRUPT is not left over any more: {describe_hashes(hashes)}")
+            with cluster.leader() as etcd:
+                disarmed = etcd.disarm(tuple(sorted(seen.corrupt_ids)), "CORRUPT")
+                disarmed += etcd.disarm(full, NOSPACE_ALARM) if (full := list_nospace_members(statuses)) else ()
+        cluster.settle(0.0)
+        return QuotaState(disarmed=", ".join(disarmed)).encode()
+
+    @define_step("members.compare")
+    def compare(self, step: ClusterStep) -> Facts:
+        """Write through every member, and compare what they hold.
+
+        Try again while a compaction is under way: hashes are comparable only at one compact revision.
+        """
+        cluster = self.rolling.open_cluster(step)
+        deadline = step.start_deadline(step.task.patience_s)
         cluster.write()
         while True:
             seen = get_statuses(cluster.settle(0.0))
@@ -180,29 +171,24 @@ class MaintenanceActivities:
             hashes = cluster.hash(seen)
             if not (wrong := find_hash_mismatch(hashes)):
                 return MemberChange(hash_kv=next(iter(hashes.values())).hash).encode()
-            if len({each.compact_revision for each in hashes.values()}) == 1 or clock.monotonic() >= until:
+            if len({each.compact_revision for each in hashes.values()}) == 1 or deadline.is_over:
                 raise Failed(f"the members differ: {wrong}")
-            clock.sleep(AGAIN_S)
+            step.clock.sleep(AGAIN_S)
 
-
-def disarm_leftover_alarm(cluster: RollingCluster) -> dict[str, str]:
-    """Disarm CORRUPT, and NOSPACE with it, which the next write that does not fit raises again.
-
-    Before 3.6, the end of one alarm lifts the other until a member restarts. That member would then reject writes
-    that the others apply.
-    """
-    statuses = cluster.statuses()
-    if silent := sorted(cluster.node_plans.keys() - statuses.keys()):
-        raise Unreachable(f"{', '.join(silent)} does not answer, so the members were not compared")
-    seen, disarmed = ClusterState({}, dict(statuses)), tuple[str, ...]()
-    if seen.corrupt_ids:  # an earlier attempt may have disarmed it
-        if not is_alarm_left_over(seen, hashes := cluster.hash(statuses)):
-            raise Refusal(f"the alarm CORRUPT is not left over any more: {describe_hashes(hashes)}")
-        with cluster.leader() as etcd:
-            disarmed = etcd.disarm(tuple(sorted(seen.corrupt_ids)), "CORRUPT")
-            disarmed += etcd.disarm(full, NOSPACE_ALARM) if (full := list_nospace_members(statuses)) else ()
-    cluster.settle(0.0)
-    return QuotaState(disarmed=", ".join(disarmed)).encode()
+    def _choose_revision(
+        self, cluster: RollingCluster, seen: dict[str, EtcdStatus], *, nospace: bool, near_quota: bool
+    ) -> int:
+        now, id_ = cluster.clock.time(), seen[find_leader(seen)].cluster_id
+        samples = self.samples.since(cluster.task.cluster, now - 2 * KEPT_S)
+        with cluster.member(find_leader(seen)) as etcd:
+            return choose_compaction(
+                etcd.linearizable_revision(),
+                (each for each in samples if each.cluster_id == id_),
+                etcd.read(KUBERNETES_KEY),
+                now,
+                nospace=nospace,
+                near_quota=near_quota,
+            )
 
 
 def preload_databases(cluster: RollingCluster) -> None:

@@ -5,11 +5,9 @@ from dataclasses import dataclass
 from functools import partial
 
 from activities.cluster.tunnels import ForwardedApis
-from activities.restore.node_activities import define_activity
+from activities.engine.step_context import ClusterStep, define_step
 from activities.rolling.other_etcds import list_other_clusters
-from activities.rolling.rolling_cluster import RollingCluster, RollingServices
-from quorate.converge import Receipt
-from quorate.engine.step_input import ClusterStepInput
+from activities.rolling.rolling_cluster import RollingActivities, RollingCluster
 from quorate.errors import DidNotConverge, Refusal
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.readiness import SETTLED_S
@@ -28,32 +26,64 @@ ChangeFiles = Callable[[RollingCluster, ProcessRestart], Iterator[Command]]
 
 
 @dataclass(frozen=True)
-class RestartActivities:
-    rolling: RollingServices
+class RestartActivities(RollingActivities):
     apis: ForwardedApis
 
-    @define_activity("members.restart")
-    def restart(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: self.restart_node(cluster, change_settings))
+    @define_step("members.restart")
+    def restart(self, step: ClusterStep) -> None:
+        self.restart_node(self.rolling.open_cluster(step), change_settings)
 
-    @define_activity("members.restart_back")
-    def restart_back(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.restart_back")
+    def restart_back(self, step: ClusterStep) -> None:
         """Restart with the former files whatever the step has begun to restart."""
-        return self.rolling.run(task, self._undo)
+        cluster = self.rolling.open_cluster(step)
+        name, restarts = cluster.task.member, list_restarts(cluster, undoes=True)
+        begun = [each for each in restarts if each.folder in cluster.claim(name, each.look()).paths]
+        if not begun:
+            return
+        if not cluster.task.members:  # it did not serve with the former files either
+            begin_restart(cluster, begun[0], begun[0].put_back)
+            return
+        if len(cluster.node_plans) > 2:  # with fewer the others have no quorum without it
+            cluster.without(name).settle(0.0)
+        for restart in begun:
+            restart_process(cluster, restart, restart.put_back)
+        self._await_serving(cluster.before_move())
+        for other in list_other_clusters(cluster):
+            restart_other_etcd(other, undoes=True)
 
-    @define_activity("members.check_flags")
-    def check_flags(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.check_flags")
+    def check_flags(self, step: ClusterStep) -> None:
         """Follow a restart for which no member had to serve: wait for all, and look at the process."""
-        return self.rolling.run(task, check_started_member)
+        cluster = self.rolling.open_cluster(step)
+        cluster.settle(SETTLED_S if cluster.task.member == cluster.task.members[0] else 0.0, cluster.task.patience_s)
+        check_effect(cluster, list_restarts(cluster, undoes=False)[0])
 
-    @define_activity("members.start_failed")
-    def start_failed(self, task: ClusterStepInput) -> Receipt:
+    @define_step("members.start_failed")
+    def start_failed(self, step: ClusterStep) -> None:
         """Start a failed etcd once, and see it vote. Refusal if a person has stopped it meanwhile."""
-        return self.rolling.run(task, start_failed_member)
+        cluster = self.rolling.open_cluster(step)
+        name, (restart,) = cluster.task.member, list_restarts(cluster, undoes=False)
+        node_plan = cluster.task.get_node_plan()
+        data = node_plan.get_data_dir(cluster.task.operation)
+        seen = cluster.claim(name, restart.look() | data.look())
+        if restart.mark not in seen.paths:
+            data.require_surveyed_data(seen, node_plan.data_inode)
+            if (state := restart.process.seen(seen).state) != "failed":
+                raise Refusal(f"{restart.process.unit} is {state} by now, and no longer failed")
+            cluster.converge(name, restart.look(), restart.prepare)
+            cluster.run_commands(name, *restart.finish())
+        await_start(cluster, restart)
+        cluster.including(name).settle(SETTLED_S)
 
-    @define_activity("members.stop_again")
-    def stop_again(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, stop_started_member)
+    @define_step("members.stop_again")
+    def stop_again(self, step: ClusterStep) -> None:
+        """Stop what the step has started, unless it serves: then the cluster may depend on its vote."""
+        cluster = self.rolling.open_cluster(step)
+        name, (restart,) = cluster.task.member, list_restarts(cluster, undoes=False)
+        status = cluster.including(name).statuses().get(name)
+        if restart.mark in cluster.claim(name, restart.look()).paths and not (status and status.leader):
+            cluster.run_commands(name, Command(("systemctl", "stop", restart.process.unit)))
 
     def restart_node(self, cluster: RollingCluster, change: ChangeFiles) -> None:
         """Wait until all serve, hand over the leadership, restart, and see the node serve with what was planned."""
@@ -72,22 +102,6 @@ class RestartActivities:
         for other in list_other_clusters(cluster):
             restart_other_etcd(other, undoes=False)
 
-    def _undo(self, cluster: RollingCluster) -> None:
-        name, restarts = cluster.task.member, list_restarts(cluster, undoes=True)
-        begun = [each for each in restarts if each.folder in cluster.claim(name, each.look()).paths]
-        if not begun:
-            return
-        if not cluster.task.members:  # it did not serve with the former files either
-            begin_restart(cluster, begun[0], begun[0].put_back)
-            return
-        if len(cluster.node_plans) > 2:  # with fewer the others have no quorum without it
-            cluster.without(name).settle(0.0)
-        for restart in begun:
-            restart_process(cluster, restart, restart.put_back)
-        self._await_serving(cluster.before_move())
-        for other in list_other_clusters(cluster):
-            restart_other_etcd(other, undoes=True)
-
     def _await_serving(self, cluster: RollingCluster) -> None:
         """Wait for all members, and for the node's API server if it ran: the next node may have the only other."""
         task, node_plan = cluster.task, cluster.task.get_node_plan()
@@ -99,7 +113,7 @@ class RestartActivities:
         for url in task.api_urls:
             if get_host(url) in {node_plan.node.host, get_host(node_plan.target.url)}:
                 with self.apis.at(task.kubeconfig, url, [node_plan.node]) as api:
-                    cluster.insist(lambda: None if is_full(cluster) else api.ready())
+                    cluster.retry(lambda: None if is_full(cluster) else api.ready())
 
 
 def is_full(cluster: RollingCluster) -> bool:
@@ -126,7 +140,7 @@ def begin_restart(cluster: RollingCluster, restart: ProcessRestart, files: Calla
     unit = restart.process.seen(seen)
     if restart.mark not in seen.paths or (unit.gone and not unit.queued):
         if restart.process.role == ETCD_PROGRAM:
-            cluster.insist(lambda: cluster.hand_over(name))
+            cluster.retry(lambda: cluster.hand_over(name))
         cluster.converge(name, restart.look(), restart.prepare)
         cluster.run_commands(name, *files(), *restart.finish())
 
@@ -186,31 +200,3 @@ def check_effect(cluster: RollingCluster, restart: ProcessRestart) -> None:
         with cluster.member(name) as etcd:
             if (version := etcd.look().version) != release.version:
                 raise DidNotConverge(f"{restart.process.unit} runs etcd {version}, not {release.version}")
-
-
-def check_started_member(cluster: RollingCluster) -> None:
-    cluster.settle(SETTLED_S if cluster.task.member == cluster.task.members[0] else 0.0, cluster.task.patience_s)
-    check_effect(cluster, list_restarts(cluster, undoes=False)[0])
-
-
-def start_failed_member(cluster: RollingCluster) -> None:
-    name, (restart,) = cluster.task.member, list_restarts(cluster, undoes=False)
-    node_plan = cluster.task.get_node_plan()
-    data = node_plan.get_data_dir(cluster.task.operation)
-    seen = cluster.claim(name, restart.look() | data.look())
-    if restart.mark not in seen.paths:
-        data.require_surveyed_data(seen, node_plan.data_inode)
-        if (state := restart.process.seen(seen).state) != "failed":
-            raise Refusal(f"{restart.process.unit} is {state} by now, and no longer failed")
-        cluster.converge(name, restart.look(), restart.prepare)
-        cluster.run_commands(name, *restart.finish())
-    await_start(cluster, restart)
-    cluster.including(name).settle(SETTLED_S)
-
-
-def stop_started_member(cluster: RollingCluster) -> None:
-    """Stop what the step has started, unless it serves: then the cluster may depend on its vote."""
-    name, (restart,) = cluster.task.member, list_restarts(cluster, undoes=False)
-    status = cluster.including(name).statuses().get(name)
-    if restart.mark in cluster.claim(name, restart.look()).paths and not (status and status.leader):
-        cluster.run_commands(name, Command(("systemctl", "stop", restart.process.unit)))

@@ -6,11 +6,10 @@ from dataclasses import dataclass
 from functools import partial
 
 from activities.cluster.tunnels import ForwardedApis
-from activities.engine.audited import AuditWriter
-from activities.restore.control_plane_check import BLAME_S
-from activities.restore.node_activities import define_activity
-from activities.rolling.rolling_cluster import POLL_S, RollingCluster, RollingServices
-from quorate.converge import Receipt, RemainingActs, Wait
+from activities.engine.step_context import ClusterStep, define_step
+from activities.restore.control_plane_check import BLAME_S, write_canary_lease
+from activities.rolling.rolling_cluster import POLL_S, RollingActivities, RollingCluster
+from quorate.converge import RemainingActs, Wait
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import DidNotConverge, Failed, NotForwarded, Refusal
@@ -26,15 +25,12 @@ from quorate.rolling.node_comparison import DIFFERS_GATE, NodeSetup, compare_nod
 
 
 @dataclass(frozen=True)
-class NewNodeActivities:
-    rolling: RollingServices
+class NewNodeActivities(RollingActivities):
     apis: ForwardedApis
 
-    @define_activity("members.prove")
-    def prove(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, self._prove)
-
-    def _prove(self, cluster: RollingCluster) -> None:
+    @define_step("members.prove")
+    def prove(self, step: ClusterStep) -> None:
+        cluster = self.rolling.open_cluster(step)
         node_plan = cluster.task.get_node_plan()
         require_same_setup(cluster)
         for process in node_plan.control:
@@ -45,22 +41,19 @@ class NewNodeActivities:
 
     def _await_serving(self, cluster: RollingCluster, port: int) -> None:
         """Wait until the node's own API server decrypts every Secret, is ready, and takes a write."""
-        task, services = cluster.task, cluster.services
-        url, began = choose_api_url(task, port), services.clock.monotonic()
-        pen = AuditWriter(services.journals(task.operation), cluster.ticket, task.member, services.clock)
+        url, blame = choose_api_url(cluster.task, port), cluster.start_deadline(BLAME_S)
+        audit = self.services.open_audit(cluster.ticket, cluster.task.member)
 
         def ask() -> None:
-            with self._connect(task, url, port) as api:
+            with self._connect(cluster.task, url, port) as api:
                 if reason := api.unreadable_secrets():
                     # A server that has just started may still wait for its KMS plugin.
-                    kind = Failed if services.clock.monotonic() - began < BLAME_S else Refusal
+                    kind = Refusal if blame.is_over else Failed
                     raise kind(f"its API server cannot read every Secret: {reason}")
                 api.ready()
-                pen.record_call(
-                    ("lease", "kube-system/quorate-canary"), lambda: api.write_lease("quorate-canary", task.operation)
-                )
+                write_canary_lease(api, audit)
 
-        cluster.insist(ask)
+        cluster.retry(ask)
 
     @contextmanager
     def _connect(self, task: ClusterStepInput, url: str, port: int) -> Iterator[ApiServerClient]:

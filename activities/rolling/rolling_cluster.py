@@ -9,8 +9,8 @@ from functools import cached_property
 from activities.attempt import AttemptThreads
 from activities.cluster.tunnels import Tunnels, read_metrics
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket
-from quorate.converge import Decide, Heartbeat, Receipt, converge, require_success
+from activities.engine.step_context import ClusterStep, StepContext
+from quorate.converge import ActsDone, Decide, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.errors import CommandFailed, DidNotConverge, Failed, NoAnswer, QuorateError, Unreachable
@@ -23,7 +23,7 @@ from quorate.etcd.readiness import MemberReading, find_unrest, get_statuses
 from quorate.node.facts.probe import NodeState, Probe, merge_probes
 from quorate.node.supervision.supervised_processes import list_units_left_stopped
 from quorate.ports import DiskStatsReader, EtcdClient, RemoteNode
-from quorate.remote.command import Command, Ticket
+from quorate.remote.command import Command
 
 POLL_S = 1.0
 REPAIR_S = 10.0  # between two looks at the node of a silent member
@@ -38,28 +38,35 @@ class RollingServices:
     disks: DiskStatsReader
     tunnels: Tunnels
 
-    def run(self, task: ClusterStepInput, work: Callable[[RollingCluster], dict[str, str] | None]) -> Receipt:
-        clock, ticket = self.services.clock, build_node_ticket(task)
-        started, began = clock.time(), clock.monotonic()
-        cluster = RollingCluster(self, task, ticket, self.services.tick)
-        cluster.record_step()
-        facts = work(cluster)
-        return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts or {})
+    def open_cluster(self, step: ClusterStep) -> RollingCluster:
+        """Write the step into the claims, and learn there whether another operation has adopted this one."""
+        cluster = RollingCluster(**vars(step), rolling=self)
+        for name in cluster.node_plans:
+            cluster.repair_reboot(name)
+        return cluster
 
 
-@dataclass
-class RollingCluster:
+@dataclass(frozen=True)
+class RollingActivities:
+    """The base of the classes whose steps work on one member after another."""
+
+    rolling: RollingServices
+
+    @property
+    def services(self) -> Services:
+        return self.rolling.services
+
+
+@dataclass(frozen=True)
+class RollingCluster(StepContext[ClusterStepInput]):
     """The members that serve, during one attempt at a step."""
 
-    with_: RollingServices
-    task: ClusterStepInput
-    ticket: Ticket
-    tick: Heartbeat
+    rolling: RollingServices
     before: dict[str, MemberReading] = field(default_factory=dict)
 
     @property
     def services(self) -> Services:
-        return self.with_.services
+        return self.rolling.services
 
     @cached_property
     def node_plans(self) -> dict[str, NodePlan]:
@@ -94,11 +101,6 @@ class RollingCluster:
         """Look at a member's node, and write the present step into its claim: an adoption goes on there."""
         return self.open_node(name, look).look() if self.task.get_node_plan(name).node.host else NodeState()
 
-    def record_step(self) -> None:
-        """Write the step into the claims, and learn there whether another operation has adopted this one."""
-        for name in self.node_plans:
-            self.repair_reboot(name)
-
     def repair_reboot(self, name: str) -> None:
         """Start what ran on a member's node at the survey, if a reboot has left it stopped.
 
@@ -126,15 +128,17 @@ class RollingCluster:
         return self.services.hosts.at(node_plan.node, self.task.get_claim(node_plan).look() | look, self.ticket)
 
     def converge(self, name: str, look: Probe, decide: Decide[NodeState, Command]) -> NodeState:
-        return converge(self.open_node(name, look), decide, self.task.patience_s, self.services.clock, self.tick).seen
+        return self.converge_host(self.open_node(name, look), decide, self.task.patience_s).seen
 
     def run_commands(self, name: str, *commands: Command) -> None:
         """Run commands that change a node and may be repeated; CommandFailed unless all succeed."""
         if commands:
-            node = self.open_node(name, Probe())
-            node.look()
-            if (last := require_success(node.do(commands, self.tick)).ran[-1]).exit is None:
-                raise CommandFailed(f"{name}: `{last.act}` did not run, because a file or the claim is missing")
+            require_commands_ran(name, self.try_commands(name, *commands))
+
+    def try_commands(self, name: str, *commands: Command) -> ActsDone[NodeState]:
+        node = self.open_node(name, Probe())
+        node.look()
+        return node.do(commands, self.tick)
 
     def read_output(self, name: str, command: Command) -> str:
         """Return what a command prints. The audit trail has the command, and not its output."""
@@ -150,20 +154,14 @@ class RollingCluster:
         with self.member(find_leader(seen)) as etcd:
             yield etcd
 
-    def insist[T](self, ask: Callable[[], T]) -> T:
+    def retry[T](self, ask: Callable[[], T]) -> T:
         """Repeat a request within the step's time: etcd refuses most changes for some seconds after another one."""
-        clock = self.services.clock
-        until = clock.monotonic() + self.task.patience_s
-        while True:
-            try:
-                return ask()
-            except (Failed, Unreachable) as error:
-                if not error.retryable:
-                    raise
-                if clock.monotonic() >= until:
-                    raise DidNotConverge(f"after {self.task.patience_s:.0f} s: {error}") from error
-                self.tick(str(error))
-                clock.sleep(POLL_S)
+        try:
+            return self.start_deadline(self.task.patience_s).retry(ask, POLL_S, lambda error: error.retryable)
+        except QuorateError as error:
+            if not error.retryable:
+                raise
+            raise DidNotConverge(f"after {self.task.patience_s:.0f} s: {error}") from error
 
     def look(self) -> dict[str, MemberReading]:
         """Ask all members at the same time."""
@@ -178,27 +176,25 @@ class RollingCluster:
 
         Time in which one of them is still defragmented, by a call that was cut off, does not count.
         """
-        clock = self.services.clock
-        until, repair_at, since = clock.monotonic() + within_s, clock.monotonic() + REPAIR_S, None
+        deadline, repair, since = self.start_deadline(within_s), self.start_deadline(REPAIR_S), None
         while True:
             now = self.look()
-            unrest, self.before = find_unrest(now, self.before), now
-            at = clock.monotonic()
+            unrest, at = find_unrest(now, self.before), self.clock.monotonic()
+            self.before.update(now)
             since = None if unrest else since or at
             if since is not None and at - since >= quiet_s:
                 return now
             if any(each.defragmenting for each in now.values()):
-                until = at + within_s
-            if at >= until:
+                deadline = self.start_deadline(within_s)
+            if deadline.is_over:
                 raise DidNotConverge(
                     f"{unrest or 'the members serve only now and then'}; no other member was touched"
                 )
-            if at >= repair_at:
-                repair_at = at + REPAIR_S
+            if repair.is_over:
+                repair = self.start_deadline(REPAIR_S)
                 for name in now.keys() - get_statuses(now).keys():
                     self.repair_reboot(name)
-            self.tick(unrest or "all members serve")
-            clock.sleep(POLL_S)
+            deadline.pause(unrest or "all members serve", POLL_S)
 
     def hand_over(self, name: str) -> None:
         """Move the leadership away from a member, if it leads at this moment and there is another voter."""
@@ -240,9 +236,14 @@ class RollingCluster:
     def _read_disk(self, node_plan: NodePlan) -> DiskStats:
         """Read the metrics; a member may not serve them."""
         try:
-            return read_metrics(self.with_.tunnels, node_plan.target, self.with_.disks.read)
+            return read_metrics(self.rolling.tunnels, node_plan.target, self.rolling.disks.read)
         except QuorateError:
             return NO_FSYNCS
+
+
+def require_commands_ran(name: str, done: ActsDone[NodeState]) -> None:
+    if (last := require_success(done).ran[-1]).exit is None:
+        raise CommandFailed(f"{name}: `{last.act}` did not run, because a file or the claim is missing")
 
 
 def find_read_error(etcd: EtcdClient) -> str:

@@ -8,12 +8,16 @@ from pathlib import PurePosixPath
 
 from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_restore import SandboxActivities
-from activities.restore.node_activities import define_activity
+from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.rolling.other_etcds import list_other_clusters
-from activities.rolling.rolling_cluster import RollingCluster, RollingServices
+from activities.rolling.rolling_cluster import (
+    RollingActivities,
+    RollingCluster,
+    require_commands_ran,
+)
 from activities.streams.node_upload import send_program
 from quorate.advice import advise
-from quorate.converge import Receipt, require_success
+from quorate.converge import require_success
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import V2Check
 from quorate.errors import CommandFailed, Failed, Refusal
@@ -40,48 +44,13 @@ V2_TOOL = "etcdutl"
 
 
 @dataclass(frozen=True)
-class UpgradeActivities:
-    rolling: RollingServices
+class UpgradeActivities(RollingActivities):
     releases: ReleaseFiles
 
-    @define_activity("upgrade.equip")
-    def equip(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, self._equip)
-
-    @define_activity("upgrade.unequip")
-    def unequip(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, remove_copies)
-
-    @define_activity("upgrade.check_v2")
-    def check_v2(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, check_v2_content)
-
-    @define_activity("upgrade.rehearse")
-    def rehearse(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, rehearse_version)
-
-    @define_activity("upgrade.clear")
-    def clear(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, clear_sandbox)
-
-    @define_activity("upgrade.lower")
-    def lower_version(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: apply_to_clusters(cluster, enable_downgrade))
-
-    @define_activity("upgrade.raise")
-    def raise_version(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: apply_to_clusters(cluster, cancel_downgrade))
-
-    @define_activity("upgrade.soaked")
-    def soaked(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, check_soaked)
-
-    @define_activity("upgrade.agree")
-    def agree(self, task: ClusterStepInput) -> Receipt:
-        return self.rolling.run(task, lambda cluster: apply_to_clusters(cluster, require_version))
-
-    def _equip(self, cluster: RollingCluster) -> None:
+    @define_step("upgrade.equip")
+    def equip(self, step: ClusterStep) -> None:
         """Bring the programs or the image, and see that etcd has the version and takes the member's arguments."""
+        cluster = self.rolling.open_cluster(step)
         name, release, home = cluster.task.member, get_release(cluster), cluster.get_home()
         if release.image:
             cluster.run_commands(name, release.pull())
@@ -103,11 +72,88 @@ class UpgradeActivities:
             )
             raise Refusal(f"etcd of {release.image or release.source} {why}; no member was restarted")
 
+    @define_step("upgrade.unequip")
+    def unequip(self, step: ClusterStep) -> None:
+        cluster = self.rolling.open_cluster(step)
+        for name in (cluster.task.member,) if cluster.task.member else cluster.node_plans:
+            cluster.run_commands(name, get_release(cluster).remove(cluster.get_home(name)))
+
+    @define_step("upgrade.check_v2")
+    def check_v2(self, step: ClusterStep) -> Facts:
+        """Refuse if the member has keys of the v2 API. Without a tool for it, report that nobody has looked."""
+        cluster = self.rolling.open_cluster(step)
+        node_plan, home = cluster.task.get_node_plan(), cluster.get_home()
+        copy = ImagePrograms(get_release(cluster).image, (V2_TOOL,), f"{home}/v2-tool")
+        try:
+            if not (tool := find_v2_tool(cluster, copy)):
+                return V2Check(unchecked=node_plan.member).encode()
+            check = build_v2_check(tool, data_dir=node_plan.data_dir, wal_dir=node_plan.wal_dir, home=home)
+            done = cluster.try_commands(node_plan.member, check)
+            if (ran := done.ran[-1]).exit and "custom" in ran.tail:
+                reason = f"{ran.exit}: {ran.tail}".split("Error: ")[-1][-300:]
+                raise Refusal(
+                    f"v2-content: etcd 3.6 does not start with keys of the v2 API: {reason}",
+                    next=advise("page", "upgrade", comment="says what to do about v2-content"),
+                )
+            require_commands_ran(node_plan.member, done)
+        finally:
+            cluster.run_commands(node_plan.member, Command(("rm", "-rf", copy.home)))
+        return {}
+
+    @define_step("upgrade.rehearse")
+    def rehearse(self, step: ClusterStep) -> Facts:
+        """Start the new etcd of a node on the newest backup. The backup gets no mark for a difference."""
+        cluster = self.rolling.open_cluster(step)
+        release, proof = get_release(cluster), step.with_task(build_proof(step.task))
+        flags = list_rehearsal_flags(parse_arguments(read_arguments(cluster)))
+        sandbox = SandboxActivities(self.services, etcd_version=release.version, etcd_flags=flags)
+        proof = step.with_task(proof.task.with_backup(sandbox.choose(proof)))
+        sandbox.claim(proof)
+        sandbox.clear(proof)  # an earlier attempt may have chosen another backup
+        copy_to_sandbox(cluster, proof.task.request, release.locate_etcd(cluster.get_home()))
+        sandbox.restore(proof)
+        compared, snapshot = sandbox.start(proof), proof.task.chosen.snapshot
+        if compared.differs:
+            raise Refusal(f"etcd {release.version} reads {snapshot} differently: {compared.differs}")
+        return {"snapshot": snapshot, **compared.facts}
+
+    @define_step("upgrade.clear")
+    def clear(self, step: ClusterStep) -> None:
+        """Empty the sandbox. If it is a member's node, its claim says which one."""
+        cluster = self.rolling.open_cluster(step)
+        proof = build_proof(cluster.task)
+        if proof.request.on_member:
+            placement = SandboxMembers(cluster.services, proof.request, cluster.ticket).find_own_placement()
+            if placement is None:
+                return
+            proof = replace(proof, request=proof.request.with_placement(placement))
+        SandboxActivities(self.services).remove(step.with_task(proof))
+
+    @define_step("upgrade.lower")
+    def lower_version(self, step: ClusterStep) -> None:
+        apply_to_clusters(self.rolling.open_cluster(step), enable_downgrade)
+
+    @define_step("upgrade.raise")
+    def raise_version(self, step: ClusterStep) -> None:
+        apply_to_clusters(self.rolling.open_cluster(step), cancel_downgrade)
+
+    @define_step("upgrade.soaked")
+    def soaked(self, step: ClusterStep) -> None:
+        """Go on only if every member serves and writes, and none has raised an alarm."""
+        cluster = self.rolling.open_cluster(step)
+        if alarms := {kind for each in get_statuses(cluster.settle(0.0)).values() for _, kind in each.alarms}:
+            raise Refusal(f"etcd has raised the alarm {', '.join(sorted(alarms))} with the new version")
+        cluster.write()
+
+    @define_step("upgrade.agree")
+    def agree(self, step: ClusterStep) -> None:
+        apply_to_clusters(self.rolling.open_cluster(step), require_version)
+
 
 def apply_to_clusters(cluster: RollingCluster, attempt: Callable[[RollingCluster], None]) -> None:
     """Repeat an attempt until it succeeds: for the members, then for each second etcd that shares their program."""
     for each in (cluster, *list_other_clusters(cluster)):
-        each.insist(partial(attempt, each))
+        each.retry(partial(attempt, each))
 
 
 def enable_downgrade(cluster: RollingCluster) -> None:
@@ -143,33 +189,6 @@ def read_arguments(cluster: RollingCluster) -> tuple[str, ...]:
     return process.seen(cluster.claim(cluster.task.member, process.look() | Probe(spaces=("/",)))).argv
 
 
-def remove_copies(cluster: RollingCluster) -> None:
-    for name in (cluster.task.member,) if cluster.task.member else cluster.node_plans:
-        cluster.run_commands(name, get_release(cluster).remove(cluster.get_home(name)))
-
-
-def check_v2_content(cluster: RollingCluster) -> dict[str, str]:
-    """Refuse if the member has keys of the v2 API. Without a tool for it, report that nobody has looked."""
-    node_plan, home = cluster.task.get_node_plan(), cluster.get_home()
-    copy = ImagePrograms(get_release(cluster).image, (V2_TOOL,), f"{home}/v2-tool")
-    try:
-        if not (tool := find_v2_tool(cluster, copy)):
-            return V2Check(unchecked=node_plan.member).encode()
-        cluster.run_commands(
-            node_plan.member, build_v2_check(tool, data_dir=node_plan.data_dir, wal_dir=node_plan.wal_dir, home=home)
-        )
-    except CommandFailed as error:
-        if "custom" not in (message := str(error).rpartition(" exited ")[2]):
-            raise
-        raise Refusal(
-            f"v2-content: etcd 3.6 does not start with keys of the v2 API: {message.split('Error: ')[-1][-300:]}",
-            next=advise("page", "upgrade", comment="says what to do about v2-content"),
-        ) from error
-    finally:
-        cluster.run_commands(node_plan.member, Command(("rm", "-rf", copy.home)))
-    return {}
-
-
 def find_v2_tool(cluster: RollingCluster, copy: ImagePrograms) -> str:
     """Find an etcdutl with that check: on the node, or else in the member's present image."""
     node_plan = cluster.task.get_node_plan()
@@ -188,17 +207,6 @@ def cancel_downgrade(cluster: RollingCluster) -> None:
         etcd.cancel_downgrade()
 
 
-def check_soaked(cluster: RollingCluster) -> None:
-    """Go on only if every member serves and writes, and none has raised an alarm."""
-    if alarms := {kind for each in get_statuses(cluster.settle(0.0)).values() for _, kind in each.alarms}:
-        raise Refusal(f"etcd has raised the alarm {', '.join(sorted(alarms))} with the new version")
-    cluster.write()
-
-
-def open_sandbox(cluster: RollingCluster) -> SandboxActivities:
-    return SandboxActivities(replace(cluster.services, tick=cluster.tick), lambda _: cluster.ticket)
-
-
 def build_proof(task: ClusterStepInput) -> ProveStepInput:
     """Build the input of a proof, with the new etcd in place of the sandbox's own, and no API server."""
     settings = task.settings
@@ -207,33 +215,6 @@ def build_proof(task: ClusterStepInput) -> ProveStepInput:
     request = build_sandbox_request(settings, task.cluster, task.store, operation=task.operation, actor=task.actor)
     request = replace(request, etcd=f"{request.trial.home}/{REHEARSED_PROGRAM}", api_server="")
     return ProveStepInput(request, task.step, task.turn)
-
-
-def rehearse_version(cluster: RollingCluster) -> dict[str, str]:
-    """Start the new etcd of a node on the newest backup. The backup gets no mark for a difference."""
-    release, proof = get_release(cluster), build_proof(cluster.task)
-    flags = list_rehearsal_flags(parse_arguments(read_arguments(cluster)))
-    sandbox = replace(open_sandbox(cluster), etcd_version=release.version, etcd_flags=flags)
-    proof = proof.with_backup(sandbox.choose(proof))
-    sandbox.claim(proof)
-    sandbox.clear(proof)  # an earlier attempt may have chosen another backup
-    copy_to_sandbox(cluster, proof.request, release.locate_etcd(cluster.get_home()))
-    sandbox.restore(proof)
-    compared = sandbox.start(proof)
-    if compared.differs:
-        raise Refusal(f"etcd {release.version} reads {proof.chosen.snapshot} differently: {compared.differs}")
-    return {"snapshot": proof.chosen.snapshot, **compared.facts}
-
-
-def clear_sandbox(cluster: RollingCluster) -> None:
-    """Empty the sandbox. If it is a member's node, its claim says which one."""
-    proof = build_proof(cluster.task)
-    if proof.request.on_member:
-        placement = SandboxMembers(cluster.services, proof.request, cluster.ticket).find_own_placement()
-        if placement is None:
-            return
-        proof = replace(proof, request=proof.request.with_placement(placement))
-    open_sandbox(cluster).remove(proof)
 
 
 def copy_to_sandbox(cluster: RollingCluster, request: ProveRequest, program: str) -> None:

@@ -4,18 +4,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from temporalio import activity
-
-from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
+from activities.engine.step_context import ClusterStep, NodeStep, define_step
 from activities.restore.lost_node_files import join_text
-from activities.restore.node_activities import build_node_ticket, define_activity
 from activities.site.bundle_opening import BundleOpener
 from activities.streams.node_upload import send_to_node
-from quorate.converge import Heartbeat, Receipt, RemainingActs, Wait, converge, require_success
+from quorate.converge import ActRun, Receipt, RemainingActs, Wait, require_success
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.site_move import SiteMove
-from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.step_results import Leftover
 from quorate.errors import Denied, Refusal
 from quorate.node.facts.probe import NodeState, Probe
@@ -23,7 +19,7 @@ from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.missing_files import build_checksum_command, parse_checksums
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.ports import CredentialFiles
-from quorate.remote.command import Command, Ticket, get_reference_path
+from quorate.remote.command import Command, get_reference_path
 from quorate.remote.disk_sync import build_rename_command
 from quorate.site import node_files
 from quorate.site.bundle_contents import BundledNode
@@ -38,45 +34,76 @@ class NodePreparationActivities:
     opener: BundleOpener
     credential_files: CredentialFiles
 
-    @activity.defn(name="site.credentials", no_thread_cancel_exception=True)
-    def write_credentials(self, task: ClusterStepInput) -> Receipt:
+    @define_step("site.credentials")
+    def write_credentials(self, step: ClusterStep) -> None:
         """Write those files of the inventory's `etcd.tls` and `kubeconfig` that do not exist."""
-        ticket = build_node_ticket(task)
-        return self._write_credentials(task, ticket)
+        node_plan = step.task.shares[0]
+        kubeconfig = step.task.kubeconfig if node_plan.control else ""
+        if missing := self.opener.find_unreadable(list_credentials(node_plan.target, kubeconfig)):
+            made = make_credentials(missing, node_plan.target, kubeconfig, *self._build_files(step, node_plan))
+            if lost := [reason for reference, reason in missing.items() if reference not in made]:
+                raise Denied("; ".join(lost))
+            files = {get_reference_path(reference): data for reference, data in made.items()}
+            audit = self.services.open_audit(step.ticket, "daemon")
+            audit.record_call(("write", *files), lambda: self.credential_files.create(files))
 
-    @define_activity("site.lay")
-    def lay_files(self, task: NodeStepInput) -> Receipt:
-        """Write the files as `nodes.lay` does, so that `nodes.unlay` and `nodes.settle` know them."""
-        ticket = build_node_ticket(task)
-        return self._lay_files(task, ticket, self.services.tick)
+    @define_step("site.lay")
+    def lay_files(self, step: NodeStep) -> Receipt:
+        """Write the files as `nodes.lay` does, so that `nodes.unlay` and `nodes.settle` know them.
 
-    @define_activity("site.start_kubelet")
-    def start_kubelet(self, task: NodeStepInput) -> Receipt:
-        return self._run_commands(task, node_files.build_kubelet_start() if get_move(task.share).has_kubelet else ())
+        Only the files of this attempt are compared: each attempt issues other certificates for the same keys.
+        """
+        task = step.task
+        node, wanted = task.share.node, task.missing_files
+        template, files, _ = self._build_files(step, task.share)
+        if files.unsigned:
+            raise Refusal(f"the daemon has no key of an authority that signs {', '.join(files.unsigned)}")
+        host = self.services.hosts.at(node, wanted.look(), step.ticket)
+        accounts = tuple(node_files.build_account_commands(template))
+        ran = require_success(host.do(accounts, step.tick)).ran if accounts else ()
+        seen = host.look()
+        if absent := wanted.absent(seen):
+            send_to_node(
+                host, wanted.receive(), wanted.tar(absent, files.files, seen), "the files of the node", step.tick
+            )
+        done = step.converge_host(host, wanted.place, task.patience_s)
+        if foreign := [path for path in wanted.paths if not wanted.laid(path, done.seen)]:
+            raise Refusal(f"something else has written these files since the plan was made: {', '.join(foreign)}")
+        if absent:
+            printed = self.services.hosts.process_output(node, build_checksum_command(absent), step.ticket, join_text)
+            sent = replace(wanted, files=tuple(pair for pair in wanted.files if pair[0] in absent))
+            sent.check(files.files, done.seen, parse_checksums(printed))
+        return step.build_receipt(ran + done.receipt.ran, {"laid": str(len(wanted.files))})
 
-    @define_activity("site.stop_kubelet")
-    def stop_kubelet(self, task: NodeStepInput) -> Receipt:
-        return self._run_commands(task, node_files.build_kubelet_stop() if get_move(task.share).has_kubelet else ())
+    @define_step("site.start_kubelet")
+    def start_kubelet(self, step: NodeStep) -> Receipt:
+        commands = node_files.build_kubelet_start() if get_move(step.task.share).has_kubelet else ()
+        return step.build_receipt(self._run_commands(step, commands))
 
-    @define_activity("site.enable")
-    def enable_units(self, task: NodeStepInput) -> Receipt:
+    @define_step("site.stop_kubelet")
+    def stop_kubelet(self, step: NodeStep) -> Receipt:
+        commands = node_files.build_kubelet_stop() if get_move(step.task.share).has_kubelet else ()
+        return step.build_receipt(self._run_commands(step, commands))
+
+    @define_step("site.enable")
+    def enable_units(self, step: NodeStep) -> Receipt:
         """Freeze the controllers first, so that a reboot cannot start them."""
-        move, node_plan = get_move(task.share), task.share
+        move, node_plan = get_move(step.task.share), step.task.share
         controllers = NodeServices(move.controllers)
-        host = self.services.hosts.at(node_plan.node, controllers.look(), build_node_ticket(task))
-        fenced = converge(host, controllers.fence, task.patience_s, self.services.clock, self.services.tick).receipt
+        host = self.services.hosts.at(node_plan.node, controllers.look(), step.ticket)
+        fenced = step.converge_host(host, controllers.fence, step.task.patience_s).receipt
         commands = [Command(("systemctl", "enable", "--quiet", "--", *move.enables))] if move.enables else []
         if move.has_kubelet:  # until now, a reboot has left it stopped
             commands.append(Command(("systemctl", "start", KUBELET_UNIT)))
         if node_plan.mounted:  # only the directory in a mount point is swapped, and etcd writes into both
             commands.append(Command(("chown", node_plan.owner, node_plan.data_dir)))
-        enabled = self._run_commands(task, commands)
-        return Receipt(fenced.ran + enabled.ran, fenced.started, fenced.duration_s + enabled.duration_s)
+        return step.build_receipt(fenced.ran + self._run_commands(step, commands))
 
-    @define_activity("site.start_endpoint")
-    def start_endpoint(self, task: NodeStepInput) -> Receipt:
+    @define_step("site.start_endpoint")
+    def start_endpoint(self, step: NodeStep) -> Receipt:
         """Give the kubelet the pods of the virtual IP. If that stays silent, the restore goes on with a finding."""
-        move, clock = get_move(task.share), self.services.clock
+        task = step.task
+        move = get_move(task.share)
         pairs = [pair for pair in task.share.lays if pair[1] in move.endpoint_pods]
         url = urlsplit(move.endpoint_url)
         dials = (f"{url.hostname}:{url.port or 443}",) if url.hostname else ()
@@ -88,8 +115,8 @@ class NodePreparationActivities:
             return Wait(f"{move.endpoint_url} does not answer yet", 1.0) if is_awaited else ()
 
         probe = Probe(paths=tuple(path for pair in pairs for path in pair), dials=dials)
-        host = self.services.hosts.at(task.share.node, probe, build_node_ticket(task))
-        done = converge(host, decide, task.patience_s, clock, self.services.tick)
+        host = self.services.hosts.at(task.share.node, probe, step.ticket)
+        done = step.converge_host(host, decide, task.patience_s)
         if not dials or "open" in done.seen.dials.values():
             return done.receipt
         finding = (
@@ -98,72 +125,37 @@ class NodePreparationActivities:
         )
         return replace(done.receipt, facts=Leftover(finding).encode())
 
-    @define_activity("site.disable")
-    def disable_units(self, task: NodeStepInput) -> Receipt:
+    @define_step("site.disable")
+    def disable_units(self, step: NodeStep) -> Receipt:
         """Disable the units, and remove the keys that a server of a distribution has written at its start."""
-        move = get_move(task.share)
+        move = get_move(step.task.share)
         commands = [Command(("systemctl", "disable", "--quiet", "--", *move.enables))] if move.enables else []
         if move.leftovers:
             commands.append(Command(("rm", "-rf", "--", *move.leftovers)))
-        disabled = self._run_commands(task, commands)
+        disabled = self._run_commands(step, commands)
         controllers = NodeServices(move.controllers)
-        host = self.services.hosts.at(task.share.node, controllers.look(), build_node_ticket(task))
-        freed = converge(host, controllers.unbar, task.patience_s, self.services.clock, self.services.tick).receipt
-        return Receipt(disabled.ran + freed.ran, disabled.started, disabled.duration_s + freed.duration_s)
-
-    def _write_credentials(self, task: ClusterStepInput, ticket: Ticket) -> Receipt:
-        clock, node_plan = self.services.clock, task.shares[0]
-        started, kubeconfig = clock.time(), task.kubeconfig if node_plan.control else ""
-        if missing := self.opener.find_unreadable(list_credentials(node_plan.target, kubeconfig)):
-            made = make_credentials(
-                missing, node_plan.target, kubeconfig, *self._build_files(task, node_plan, ticket)
-            )
-            if lost := [reason for reference, reason in missing.items() if reference not in made]:
-                raise Denied("; ".join(lost))
-            files = {get_reference_path(reference): data for reference, data in made.items()}
-            audit = AuditWriter(self.services.journals(task.operation), ticket, "daemon", clock)
-            audit.record_call(("write", *files), lambda: self.credential_files.create(files))
-        return Receipt(started=started, duration_s=clock.time() - started)
-
-    def _lay_files(self, task: NodeStepInput, ticket: Ticket, tick: Heartbeat) -> Receipt:
-        """Only the files of this attempt are compared: each attempt issues other certificates for the same keys."""
-        clock, node, wanted = self.services.clock, task.share.node, task.missing_files
-        started, began = clock.time(), clock.monotonic()
-        template, files, _ = self._build_files(task, task.share, ticket)
-        if files.unsigned:
-            raise Refusal(f"the daemon has no key of an authority that signs {', '.join(files.unsigned)}")
-        host = self.services.hosts.at(node, wanted.look(), ticket)
-        accounts = tuple(node_files.build_account_commands(template))
-        ran = require_success(host.do(accounts, tick)).ran if accounts else ()
-        seen = host.look()
-        if absent := wanted.absent(seen):
-            send_to_node(host, wanted.receive(), wanted.tar(absent, files.files, seen), "the files of the node", tick)
-        done = converge(host, wanted.place, task.patience_s, clock, tick)
-        if foreign := [path for path in wanted.paths if not wanted.laid(path, done.seen)]:
-            raise Refusal(f"something else has written these files since the plan was made: {', '.join(foreign)}")
-        if absent:
-            printed = self.services.hosts.process_output(node, build_checksum_command(absent), ticket, join_text)
-            sent = replace(wanted, files=tuple(pair for pair in wanted.files if pair[0] in absent))
-            sent.check(files.files, done.seen, parse_checksums(printed))
-        return Receipt(ran + done.receipt.ran, started, clock.monotonic() - began, {"laid": str(len(wanted.files))})
+        host = self.services.hosts.at(step.task.share.node, controllers.look(), step.ticket)
+        freed = step.converge_host(host, controllers.unbar, step.task.patience_s).receipt
+        return step.build_receipt(disabled + freed.ran)
 
     def _build_files(
-        self, task: NodeStepInput | ClusterStepInput, node_plan: NodePlan, ticket: Ticket
+        self, step: NodeStep | ClusterStep, node_plan: NodePlan
     ) -> tuple[BundledNode, SiteFiles, Authorities]:
+        task = step.task
         assert task.bundle
         assert task.store
         move = get_move(node_plan)
-        bundle = self.opener.read_contents(self.services.stores.at(task.store, ticket), task.bundle, task.snapshot)
+        bundle = self.opener.read_contents(
+            self.services.stores.at(task.store, step.ticket), task.bundle, task.snapshot
+        )
         authorities = self.opener.collect_authorities(bundle, move)
         template = bundle.nodes[move.get_new_machine(node_plan.member).template]
         return template, node_files.build_site_files(bundle, move, node_plan.member, authorities), authorities
 
-    def _run_commands(self, task: NodeStepInput, commands: Iterable[Command]) -> Receipt:
+    def _run_commands(self, step: NodeStep, commands: Iterable[Command]) -> tuple[ActRun, ...]:
         """Run commands that may be repeated."""
-        clock, acts = self.services.clock, tuple(commands)
-        started, host = clock.time(), self.services.hosts.at(task.share.node, Probe(), build_node_ticket(task))
-        ran = require_success(host.do(acts, self.services.tick)).ran if acts else ()
-        return Receipt(ran, started, clock.time() - started)
+        acts, host = tuple(commands), self.services.hosts.at(step.task.share.node, Probe(), step.ticket)
+        return require_success(host.do(acts, step.tick)).ran if acts else ()
 
 
 def get_move(node_plan: NodePlan) -> SiteMove:

@@ -3,13 +3,11 @@
 from collections.abc import Collection
 from dataclasses import dataclass
 
-from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
-from activities.restore.node_activities import build_node_ticket, define_activity
+from activities.engine.step_context import ClusterStep, NodeStep, define_step
 from activities.site.bundle_opening import BundleOpener
 from activities.site.node_preparation import get_move
-from quorate.converge import Receipt, RemainingActs, Wait, converge
-from quorate.engine.step_input import ClusterStepInput, NodeStepInput
+from quorate.converge import Receipt, RemainingActs, Wait
 from quorate.errors import CommandFailed, DidNotConverge
 from quorate.node.controllers.controller_hold import ControllerHold
 from quorate.node.facts.probe import NodeState, Probe
@@ -27,36 +25,35 @@ class ServerActivities:
     opener: BundleOpener
     credential_files: CredentialFiles
 
-    @define_activity("site.fetch_credentials")
-    def fetch_credentials(self, task: ClusterStepInput) -> Receipt:
+    @define_step("site.fetch_credentials")
+    def fetch_credentials(self, step: ClusterStep) -> None:
         """Copy the missing credentials from the first server, which has made them with the restored authorities."""
-        services, node_plan, ticket = self.services, task.shares[0], build_node_ticket(task)
-        started, sources = services.clock.time(), get_move(node_plan).fetches
+        task = step.task
+        services, node_plan = self.services, task.shares[0]
+        sources = get_move(node_plan).fetches
         missing = self.opener.find_unreadable(tuple(reference for reference, _ in sources))
         if wanted := [(reference, path) for reference, path in sources if reference in missing]:
             paths = tuple(path for _, path in wanted)
-            host = services.hosts.at(node_plan.node, Probe(paths=paths), ticket)
-            converge(
-                host, lambda seen, _: wait_for_files(paths, seen), task.patience_s, services.clock, services.tick
-            )
+            host = services.hosts.at(node_plan.node, Probe(paths=paths), step.ticket)
+            step.converge_host(host, lambda seen, _: wait_for_files(paths, seen), task.patience_s)
             contents = [
-                (reference, services.hosts.read_file(node_plan.node, path, ticket)) for reference, path in wanted
+                (reference, services.hosts.read_file(node_plan.node, path, step.ticket)) for reference, path in wanted
             ]
             joined = join_server_credentials(contents, task.kubeconfig, task.api_urls)
             files = {get_reference_path(reference): data for reference, data in joined.items()}
-            audit = AuditWriter(services.journals(task.operation), ticket, "daemon", services.clock)
+            audit = services.open_audit(step.ticket, "daemon")
             audit.record_call(("write", *files), lambda: self.credential_files.create(files))
-        return Receipt(started=started, duration_s=services.clock.time() - started)
 
-    @define_activity("servers.release_controllers")
-    def release_controllers(self, task: NodeStepInput) -> Receipt:
+    @define_step("servers.release_controllers")
+    def release_controllers(self, step: NodeStep) -> Receipt:
         """Restart one server with its controllers. If it does not become ready, the error quotes its journal."""
+        task = step.task
         services, hold = self.services, ControllerHold(task.share.etcd)
-        host = services.hosts.at(task.share.node, hold.process.look() | hold.build_probe(), build_node_ticket(task))
+        host = services.hosts.at(task.share.node, hold.process.look() | hold.build_probe(), step.ticket)
         try:
-            return converge(host, hold.release, task.patience_s, services.clock, services.tick).receipt
+            return step.converge_host(host, hold.release, task.patience_s).receipt
         except (DidNotConverge, CommandFailed) as error:
-            journal = host.do((task.step_services.journal(),), services.tick).ran[0].tail
+            journal = host.do((task.step_services.journal(),), step.tick).ran[0].tail
             raise type(error)(quote_log(error, journal)) from error
 
 

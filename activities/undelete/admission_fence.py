@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import start_deadline
 from activities.undelete.control_plane import LEASES
 from activities.undelete.live_objects import LiveObjects
 from quorate.converge import Heartbeat
@@ -68,14 +69,12 @@ class AdmissionFence:
 
     def require_enforcement(self, server: LiveObjects, tick: Heartbeat) -> None:
         """Wait until the server refuses the probe. Only the fence's own message is a proof."""
-        clock = self.audit.clock
-        deadline = clock.monotonic() + PROOF_S
+        deadline = start_deadline(self.audit.clock, PROOF_S, tick)
         while self.operation not in (rejection := try_probe(server.client)):
-            if clock.monotonic() > deadline:
+            if deadline.is_over:
                 reason = rejection or "its plugin ValidatingAdmissionPolicy may be switched off"
                 raise Failed(f"{server.url} does not enforce the admission fence: {reason}")
-            tick(f"waiting until {server.url} enforces the fence")
-            clock.sleep(PROOF_POLL_S)
+            deadline.pause(f"waiting until {server.url} enforces the fence", PROOF_POLL_S)
 
     def _create(self, path: str, manifest: KubeObject) -> KubeObject:
         create = partial(self.client.create_object, path.rpartition("/")[0], manifest, "quorate")

@@ -8,9 +8,11 @@ from functools import partial
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, read_secret, try_asking
 from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
+from activities.engine.step_context import StepContext
 from quorate.backup.bundle import collect_program_flags
-from quorate.converge import Heartbeat, converge, require_success
+from quorate.converge import Heartbeat, require_success
 from quorate.distributions.server_settings import ARGUMENTS_SOURCE
 from quorate.distributions.server_state import read_server_state
 from quorate.engine.operation import OperationRequest
@@ -34,7 +36,8 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.ports import EtcdClients, KubeObjectClient
-from quorate.remote.command import Command, Node, Ticket, build_node
+from quorate.remote.command import Command, Node, build_node
+from quorate.runbooks.undelete import UndeleteStepInput
 from quorate.sandbox.api_server import ENCRYPTION_FLAG
 from quorate.undelete.exact_gates import SUPER_ADMIN_FILE, ControlNode
 from quorate.undelete.exact_way import get_lease_holder, restart_costs_quorum
@@ -59,23 +62,22 @@ class ControllerHost:
     services: Services
     node: Node
     pause: ControllerPause
-    ticket: Ticket
-    tick: Heartbeat
+    step: StepContext[UndeleteStepInput]
 
     def run_commands(self, *commands: Command) -> None:
-        host = self.services.hosts.at(self.node, Probe(), self.ticket)
+        host = self.services.hosts.at(self.node, Probe(), self.step.ticket)
         host.look()
-        require_success(host.do(commands, self.tick))
+        require_success(host.do(commands, self.step.tick))
 
     def stop_process(self, start_after_s: int) -> None:
         """Stop the process, and see that it has ended. A timer starts it again if Quorate does not."""
         self.run_commands(self.pause.build_timer_command(start_after_s))
-        host = self.services.hosts.at(self.node, self.pause.look(), self.ticket)
-        converge(host, self.pause.pause, NODE_S, self.services.clock, self.tick)
+        host = self.services.hosts.at(self.node, self.pause.look(), self.step.ticket)
+        self.step.converge_host(host, self.pause.pause, NODE_S)
 
     def start_process(self) -> None:
-        host = self.services.hosts.at(self.node, self.pause.look(), self.ticket)
-        converge(host, self.pause.resume, NODE_S, self.services.clock, self.tick)
+        host = self.services.hosts.at(self.node, self.pause.look(), self.step.ticket)
+        self.step.converge_host(host, self.pause.resume, NODE_S)
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,11 +96,9 @@ class ControlPlanes:
             {name: each.encryption for name, each in nodes.items() if isinstance(each, ControlNode)}, self.decrypt
         )
 
-    def pause_controllers(
-        self, request: OperationRequest, nodes: ControlNodes, ticket: Ticket, tick: Heartbeat
-    ) -> None:
+    def pause_controllers(self, step: StepContext[UndeleteStepInput], nodes: ControlNodes) -> None:
         """Start each node's timer, and stop its controller manager. The timers of K3s end one after another."""
-        members = request.settings.members
+        request, members = step.task.request, step.task.request.settings.members
 
         def pause_node(node: Node, process: SupervisedProcess) -> None:
             if not isinstance(surveyed := nodes[node.name], ControlNode):
@@ -107,17 +107,19 @@ class ControlPlanes:
             if process.runs_control_plane:
                 after_s += SERVER_TURN_S * (len(members) + [each.name for each in members].index(node.name))
                 for other in (each.name for each in members if each.name != node.name):
-                    self._require_quorum(request, other, ticket)
-            ControllerHost(self.services, node, pause, ticket, tick).stop_process(after_s)
+                    self._require_quorum(step, other)
+            ControllerHost(self.services, node, pause, step).stop_process(after_s)
 
         run_on_nodes(request, list_guarded_nodes(request), pause_node)
 
-    def resume_controllers(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> None:
+    def resume_controllers(self, step: StepContext[UndeleteStepInput]) -> None:
+        request = step.task.request
+
         def resume_node(node: Node, process: SupervisedProcess) -> None:
-            ControllerHost(self.services, node, ControllerPause(process), ticket, tick).start_process()
+            ControllerHost(self.services, node, ControllerPause(process), step).start_process()
 
         def has_quorum(node: Node) -> bool:
-            return not isinstance(try_asking(self._require_quorum, request, node.name, ticket), NoAnswer)
+            return not isinstance(try_asking(self._require_quorum, step, node.name), NoAnswer)
 
         # A server of K3s that is down comes first, so that the others can restart with a quorum.
         nodes = list_guarded_nodes(request)
@@ -148,8 +150,8 @@ class ControlPlanes:
                     return offer_admin_binding(request.settings, self.survey_nodes(request))
         return ()
 
-    def _require_quorum(self, request: OperationRequest, member: str, ticket: Ticket) -> None:
-        with self.services.etcds.at(build_member_target(request, member), ticket) as etcd:
+    def _require_quorum(self, step: StepContext[UndeleteStepInput], member: str) -> None:
+        with self.services.etcds.at(build_member_target(step.task.request, member), step.ticket) as etcd:
             etcd.linearizable_revision()
 
     def _survey_node(self, request: OperationRequest, node: Node) -> ControlNode:
@@ -160,7 +162,7 @@ class ControlPlanes:
         )
         if process:
             probe |= ControllerPause(process).look() | ControllerHold(process).build_probe()
-        seen, read = self.services.hosts.survey(node, probe), partial(self._read_output, node)
+        seen = self.services.hosts.survey(node, probe)
         read_keys = partial(read_secret, self.services.hosts, node)
         found = ControlNode(obstacle=find_pause_obstacle(process, seen) if process else "")
         path = collect_program_flags(seen, "").get(API_SERVER_PROGRAM, {}).get(ENCRYPTION_FLAG, "")
@@ -179,13 +181,12 @@ class ControlPlanes:
         encryption = parse_encryption_config(text) if command and (text := read_keys(command)) else EncryptionConfig()
         if encryption is None:
             raise Failed(f"{node.name}: {path} is no valid encryption configuration")
-        host_name = read(Command(("uname", "-n"))).decode(errors="replace").strip()
+        host_name = (
+            b"".join(self.services.hosts.read(node, Command(("uname", "-n")))).decode(errors="replace").strip()
+        )
         return replace(
             found, encryption=encryption, host_name=host_name, has_super_admin=SUPER_ADMIN_FILE in seen.paths
         )
-
-    def _read_output(self, node: Node, command: Command) -> bytes:
-        return b"".join(self.services.hosts.read(node, command))
 
 
 def build_member_target(request: OperationRequest, member: str) -> EtcdTarget:
@@ -239,7 +240,7 @@ def require_no_leader(client: KubeObjectClient) -> None:
 
 def wait_for_garbage_collector(client: KubeObjectClient, audit: AuditWriter, tick: Heartbeat) -> str:
     """Create a Lease whose owner does not exist, and wait until it is collected. Return "", or why it was not."""
-    kind, clock = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}, audit.clock
+    kind = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease"}
     owner = kind | {"name": f"{CANARY}-owner", "uid": audit.ticket.operation}
     canary = {**kind, "metadata": {"name": CANARY, "ownerReferences": [owner]}}
     try:
@@ -247,10 +248,8 @@ def wait_for_garbage_collector(client: KubeObjectClient, audit: AuditWriter, tic
             audit.record_call(("create", f"lease/{CANARY}"), lambda: client.create_object(LEASES, canary, "quorate"))
     except Refusal as error:
         return f"the Lease {CANARY} was rejected: {error}"
-    deadline = clock.monotonic() + COLLECTOR_S
-    while client.read_object(f"{LEASES}/{CANARY}"):
-        if clock.monotonic() > deadline:
-            return f"the garbage collector has not worked for {COLLECTOR_S:.0f} s"
-        tick("waiting for the controller manager")
-        clock.sleep(COLLECTOR_POLL_S)
-    return ""
+    is_left = start_deadline(audit.clock, COLLECTOR_S, tick).wait_until(
+        lambda: "waiting for the controller manager" if client.read_object(f"{LEASES}/{CANARY}") else "",
+        COLLECTOR_POLL_S,
+    )
+    return f"the garbage collector has not worked for {COLLECTOR_S:.0f} s" if is_left else ""

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services
+from activities.engine.step_context import StepContext
 from activities.undelete.control_plane import (
     LEADER_LEASE,
     NODE_S,
@@ -13,16 +14,14 @@ from activities.undelete.control_plane import (
     free_leader_lease,
     list_guarded_nodes,
 )
-from activities.undelete.undelete_activities import open_audit
-from quorate.converge import Heartbeat, converge
-from quorate.engine.operation import OperationRequest
 from quorate.errors import Refusal, Unreachable
 from quorate.node.controllers.controller_pause import PAUSE_S, SCRIPT, ControllerPause, find_controller_manager
 from quorate.node.controllers.restart_timer import DISARM, TIMER_PROBE, build_arm_command, is_armed
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.ports import KubeObjectClient
-from quorate.remote.command import Node, Ticket
+from quorate.remote.command import Node
+from quorate.runbooks.undelete import UndeleteStepInput
 from quorate.undelete.exact_gates import ControlNode
 from quorate.undelete.exact_way import get_lease_holder, select_leading_nodes
 
@@ -34,15 +33,13 @@ class ControllerRestart:
     """A node whose timer is armed still has to restart. The others have not started their controllers."""
 
     services: Services
-    request: OperationRequest
+    step: StepContext[UndeleteStepInput]
     nodes: ControlNodes
-    ticket: Ticket
-    tick: Heartbeat
     armed: set[str] = field(default_factory=set)  # by this attempt
 
     @property
     def controller_manager(self) -> SupervisedProcess:
-        process = find_controller_manager(self.request.settings)
+        process = find_controller_manager(self.step.task.request.settings)
         assert process, "the plan has checked it"
         return process
 
@@ -83,8 +80,8 @@ class ControllerRestart:
 
     def _restart_server(self, node: Node) -> None:
         self._reach_host(node).run_commands(*self.controller_manager.build_restart_commands(), DISARM)
-        host = self.services.hosts.at(node, self.controller_manager.look(), self.ticket)
-        converge(host, ControllerPause(self.controller_manager).finish_start, NODE_S, self.services.clock, self.tick)
+        host = self.services.hosts.at(node, self.controller_manager.look(), self.step.ticket)
+        self.step.converge_host(host, ControllerPause(self.controller_manager).finish_start, NODE_S)
 
     def _stop_and_start(self, node: Node) -> None:
         host = self._reach_host(node)
@@ -95,7 +92,9 @@ class ControllerRestart:
     def _free_lease(self, client: KubeObjectClient, holder: str) -> None:
         """Spare the next leader its wait for the one that has ended. It would lead after 15 s without this."""
         try:
-            free_leader_lease(client, open_audit(self.services, self.ticket, self.request.cluster), holder)
+            free_leader_lease(
+                client, self.services.open_audit(self.step.ticket, self.step.task.request.cluster), holder
+            )
         except Refusal, Unreachable:
             return
 
@@ -118,10 +117,10 @@ class ControllerRestart:
         return [(nodes[name], seen) for name, seen in answers.items() if isinstance(seen, NodeState)]
 
     def _select_nodes(self, names: Collection[str]) -> list[Node]:
-        return [each for each in list_guarded_nodes(self.request) if each.name in names]
+        return [each for each in list_guarded_nodes(self.step.task.request) if each.name in names]
 
     def _reach_host(self, node: Node) -> ControllerHost:
-        return ControllerHost(self.services, node, ControllerPause(self.controller_manager), self.ticket, self.tick)
+        return ControllerHost(self.services, node, ControllerPause(self.controller_manager), self.step)
 
 
 def list_host_names(nodes: ControlNodes) -> dict[str, str]:

@@ -4,11 +4,9 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from temporalio import activity
-
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import Facts, StepContext, define_step
 from activities.undelete.control_plane import (
     ControlNodes,
     ControlPlanes,
@@ -26,14 +24,11 @@ from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
 from activities.undelete.record_selection import read_selected_records
 from activities.undelete.record_write import RecordWrite
-from activities.undelete.undelete_activities import open_audit, run_step
-from quorate.converge import Heartbeat, Receipt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects
 from quorate.errors import Failed, NoAnswer, Unreachable
 from quorate.node.controllers.controller_pause import PAUSE_S
 from quorate.ports import EtcdClient
-from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import (
     UndeleteStepInput,
     encode_undeleted_objects,
@@ -61,34 +56,95 @@ class ExactActivities:
     kept_nodes: KeptReadings[ControlNodes] = field(default_factory=KeptReadings)
     paused_at: dict[str, float] = field(default_factory=dict)  # by operation
 
-    @activity.defn(name="exact.wait", no_thread_cancel_exception=True)
-    def wait_for_deletion(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._wait_for_deletion, task))
+    @define_step("exact.wait")
+    def wait_for_deletion(self, step: StepContext[UndeleteStepInput]) -> None:
+        """Wait until nothing is terminating. The garbage collector may never get to an orphan, which then stays."""
+        task, clock = step.task, step.clock
+        with self.sources.open_records(task.request, step.tick) as past:
+            deleted, began = self.read_records(task.request, past), clock.monotonic()
+            while True:
+                present, waited_s = deleted.read_present(past.etcd, deleted.objects), clock.monotonic() - began
+                going = (
+                    deleted.list_going(present) if waited_s < ORPHAN_S else present.keys() - select_lasting(present)
+                )
+                if (name := next((name for name in task.undeletion.creates if name in going), None)) is None:
+                    return
+                # Only this object is polled, since there may be thousands.
+                is_going = partial(is_record_terminating, deleted, past.etcd, name)
+                find_causes = partial(self._find_blockers, task, deleted)
+                wait_for_removal(name, is_going, find_causes, task.patience_s - waited_s, clock, step.tick)
 
-    @activity.defn(name="exact.pause", no_thread_cancel_exception=True)
-    def pause_controllers(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._pause_controllers, task.request, build_ticket(task)))
+    @define_step("exact.pause")
+    def pause_controllers(self, step: StepContext[UndeleteStepInput]) -> None:
+        self.planes.pause_controllers(step, self.read_nodes(step.task.request))
+        self.paused_at[step.task.operation] = step.clock.monotonic()
 
-    @activity.defn(name="exact.write", no_thread_cancel_exception=True)
-    def write_records(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._write_records, task, build_ticket(task)))
+    @define_step("exact.write")
+    def write_records(self, step: StepContext[UndeleteStepInput]) -> Facts:
+        task = step.task
+        request, clock = task.request, step.clock
+        with self.sources.open_records(request, step.tick) as past:
+            self.read_approved_records(task, past)
+        if clock.monotonic() - self.paused_at.get(task.operation, -PAUSE_S) > RECENT_PAUSE_S:
+            self.pause_controllers(step)
+        with self.sources.open_for_writing(step) as past, ExitStack() as stack:
+            servers = [
+                stack.enter_context(self.clusters.open_cluster(task.cluster, request.settings, url))
+                for url in task.api_urls
+            ]
+            audit = self.services.open_audit(step.ticket, servers[0].url)
+            write = self.prepare_write(step, past, servers[0], audit)
+            free_leader_lease(servers[0].client, audit)
+            done = write.write_objects(servers, is_repeated=step.ticket.attempt > 1)
+            if clock.monotonic() - self.paused_at[task.operation] > PAUSE_S:
+                raise Unreachable("the timers have started the controller managers during the write")
+            require_no_leader(servers[0].client)
+        return encode_undeleted_objects(done)
 
-    @activity.defn(name="exact.remove", no_thread_cancel_exception=True)
-    def remove_records(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._remove_records, task, build_ticket(task)))
+    @define_step("exact.remove")
+    def remove_records(self, step: StepContext[UndeleteStepInput]) -> None:
+        task = step.task
+        with self.sources.open_for_writing(step) as past:
+            write = self.prepare_removal(step, past)
+            if step.clock.time() - task.paused_at > PAUSE_S and write.find_first_revision():
+                self.remove_unreadable(task, write)
+                self.planes.resume_controllers(step)
+                raise Failed(IN_USE)
+            self.remove_written(task, write)
 
-    @activity.defn(name="exact.resume", no_thread_cancel_exception=True)
-    def resume_controllers(self, task: UndeleteStepInput) -> Receipt:
-        self.paused_at.pop(task.operation, None)
-        return run_step(self.services, partial(self.planes.resume_controllers, task.request, build_ticket(task)))
+    @define_step("exact.resume")
+    def resume_controllers(self, step: StepContext[UndeleteStepInput]) -> None:
+        self.paused_at.pop(step.task.operation, None)
+        self.planes.resume_controllers(step)
 
-    @activity.defn(name="exact.create", no_thread_cancel_exception=True)
-    def create_objects(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._create_objects, task, build_ticket(task)))
+    @define_step("exact.create")
+    def create_objects(self, step: StepContext[UndeleteStepInput]) -> Facts:
+        task = step.task
+        with (
+            self.sources.open_records(task.request, step.tick) as past,
+            self.clusters.open_cluster(task.cluster, task.request.settings) as live,
+        ):
+            deleted = self.read_records(task.request, past).select_for_creation(get_choice(task.request))
+            audit = self.services.open_audit(step.ticket, live.url)
+            is_repeated = task.is_repeated or step.ticket.attempt > 1
+            done = ObjectCreation(task.undeletion, deleted.recreation, live, audit, step.tick, is_repeated).run()
+            lost = self._compare_when_settled(step, deleted, past, live)
+        return encode_undeleted_objects(replace(done, lost=(*done.lost, *lost)))
 
-    @activity.defn(name="exact.compare", no_thread_cancel_exception=True)
-    def compare_objects(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._compare_objects, task, build_ticket(task)))
+    @define_step("exact.compare")
+    def compare_objects(self, step: StepContext[UndeleteStepInput]) -> Facts:
+        task, request = step.task, step.task.request
+        with (
+            self.sources.open_records(request, step.tick) as past,
+            self.clusters.open_cluster(task.cluster, request.settings) as live,
+        ):
+            deleted = self.read_records(request, past)
+            audit = self.services.open_audit(step.ticket, live.url)
+            is_restarted = task.paused_at or task.undeletion.restarts_controllers
+            problem = wait_for_garbage_collector(live.client, audit, step.tick) if is_restarted else ""
+            lost = self._compare_when_settled(step, deleted, past, live)
+        doubt = Omission("the controller manager", f"it is unknown whether it keeps the objects, because {problem}")
+        return encode_undeleted_objects(UndeletedObjects(lost=(*lost, doubt) if problem else lost))
 
     def read_nodes(self, request: OperationRequest, *, keeps_silence: bool = False) -> ControlNodes:
         """Return the survey of the plan. After a restart of the daemon, any one node has the keys of the records.
@@ -121,22 +177,21 @@ class ExactActivities:
         return deleted
 
     def prepare_write(
-        self, task: UndeleteStepInput, past: FormerRecords, live: LiveObjects, audit: AuditWriter, tick: Heartbeat
+        self, step: StepContext[UndeleteStepInput], past: FormerRecords, live: LiveObjects, audit: AuditWriter
     ) -> RecordWrite:
         """Try the records again, because the keys may have changed while the daemon was down."""
-        deleted = self.read_approved_records(task, past)
+        deleted = self.read_approved_records(step.task, past)
         present = deleted.read_present(past.etcd, deleted.objects)
-        for gate in RECORDS_RULE.judge_case(deleted.list_problems(task.undeletion, present, past.etcd, live)):
+        for gate in RECORDS_RULE.judge_case(deleted.list_problems(step.task.undeletion, present, past.etcd, live)):
             raise Failed(gate.evidence)
-        return RecordWrite(task.undeletion, deleted, past.etcd, audit, tick)
+        return RecordWrite(step.task.undeletion, deleted, past.etcd, audit, step.tick)
 
-    def prepare_removal(
-        self, task: UndeleteStepInput, past: FormerRecords, ticket: Ticket, tick: Heartbeat
-    ) -> RecordWrite:
+    def prepare_removal(self, step: StepContext[UndeleteStepInput], past: FormerRecords) -> RecordWrite:
+        task = step.task
         deleted = self.read_records(task.request, past)
         readable = tuple(name for name in task.undeletion.creates if name in deleted.objects)
-        audit = open_audit(self.services, ticket, task.cluster)
-        return RecordWrite(replace(task.undeletion, creates=readable), deleted, past.etcd, audit, tick)
+        audit = self.services.open_audit(step.ticket, task.cluster)
+        return RecordWrite(replace(task.undeletion, creates=readable), deleted, past.etcd, audit, step.tick)
 
     def remove_written(self, task: UndeleteStepInput, write: RecordWrite) -> None:
         """Remove the records first, because an unreadable one may have made the API servers unready."""
@@ -150,99 +205,20 @@ class ExactActivities:
         with suppress(Unreachable), self.clusters.open_cluster(task.cluster, task.request.settings) as live:
             write.remove_unreadable_records(live)
 
-    def _wait_for_deletion(self, task: UndeleteStepInput, tick: Heartbeat) -> None:
-        """Wait until nothing is terminating. The garbage collector may never get to an orphan, which then stays."""
-        clock = self.services.clock
-        with self.sources.open_records(task.request, tick) as past:
-            deleted, began = self.read_records(task.request, past), clock.monotonic()
-            while True:
-                present, waited_s = deleted.read_present(past.etcd, deleted.objects), clock.monotonic() - began
-                going = (
-                    deleted.list_going(present) if waited_s < ORPHAN_S else present.keys() - select_lasting(present)
-                )
-                if (name := next((name for name in task.undeletion.creates if name in going), None)) is None:
-                    return
-                # Only this object is polled, since there may be thousands.
-                is_going = partial(is_record_terminating, deleted, past.etcd, name)
-                find_causes = partial(self._find_blockers, task, deleted)
-                wait_for_removal(name, is_going, find_causes, task.patience_s - waited_s, clock, tick)
-
     def _find_blockers(self, task: UndeleteStepInput, deleted: DeletedRecords) -> tuple[Omission, ...]:
         with suppress(Unreachable), self.clusters.open_cluster(task.cluster, task.request.settings) as live:
             return find_blockers(live, task.undeletion, deleted.recreation, self.services.clock.time())
         return ()
 
-    def _pause_controllers(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> None:
-        self.planes.pause_controllers(request, self.read_nodes(request), ticket, tick)
-        self.paused_at[request.operation] = self.services.clock.monotonic()
-
-    def _write_records(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
-        request, clock = task.request, self.services.clock
-        with self.sources.open_records(request, tick) as past:
-            self.read_approved_records(task, past)
-        if clock.monotonic() - self.paused_at.get(task.operation, -PAUSE_S) > RECENT_PAUSE_S:
-            self._pause_controllers(request, ticket, tick)
-        with self.sources.open_records(request, tick, ticket) as past, ExitStack() as stack:
-            servers = [
-                stack.enter_context(self.clusters.open_cluster(task.cluster, request.settings, url))
-                for url in task.api_urls
-            ]
-            audit = open_audit(self.services, ticket, servers[0].url)
-            write = self.prepare_write(task, past, servers[0], audit, tick)
-            free_leader_lease(servers[0].client, audit)
-            done = write.write_objects(servers, is_repeated=ticket.attempt > 1)
-            if clock.monotonic() - self.paused_at[task.operation] > PAUSE_S:
-                raise Unreachable("the timers have started the controller managers during the write")
-            require_no_leader(servers[0].client)
-        return encode_undeleted_objects(done)
-
-    def _remove_records(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        with self.sources.open_records(task.request, tick, ticket) as past:
-            write = self.prepare_removal(task, past, ticket, tick)
-            if self.services.clock.time() - task.paused_at > PAUSE_S and write.find_first_revision():
-                self.remove_unreadable(task, write)
-                self.planes.resume_controllers(task.request, ticket, tick)
-                raise Failed(IN_USE)
-            self.remove_written(task, write)
-
-    def _create_objects(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
-        with (
-            self.sources.open_records(task.request, tick) as past,
-            self.clusters.open_cluster(task.cluster, task.request.settings) as live,
-        ):
-            deleted = self.read_records(task.request, past).select_for_creation(get_choice(task.request))
-            audit, is_repeated = open_audit(self.services, ticket, live.url), task.is_repeated or ticket.attempt > 1
-            done = ObjectCreation(task.undeletion, deleted.recreation, live, audit, tick, is_repeated).run()
-            lost = self._compare_when_settled(task, deleted, past, live, tick)
-        return encode_undeleted_objects(replace(done, lost=(*done.lost, *lost)))
-
-    def _compare_objects(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
-        request = task.request
-        with (
-            self.sources.open_records(request, tick) as past,
-            self.clusters.open_cluster(task.cluster, request.settings) as live,
-        ):
-            deleted = self.read_records(request, past)
-            audit = open_audit(self.services, ticket, live.url)
-            is_restarted = task.paused_at or task.undeletion.restarts_controllers
-            problem = wait_for_garbage_collector(live.client, audit, tick) if is_restarted else ""
-            lost = self._compare_when_settled(task, deleted, past, live, tick)
-        doubt = Omission("the controller manager", f"it is unknown whether it keeps the objects, because {problem}")
-        return encode_undeleted_objects(UndeletedObjects(lost=(*lost, doubt) if problem else lost))
-
     def _compare_when_settled(
-        self,
-        task: UndeleteStepInput,
-        deleted: DeletedRecords,
-        past: FormerRecords,
-        live: LiveObjects,
-        tick: Heartbeat,
+        self, step: StepContext[UndeleteStepInput], deleted: DeletedRecords, past: FormerRecords, live: LiveObjects
     ) -> tuple[Omission, ...]:
+        task = step.task
         read_objects = partial(deleted.read_present, past.etcd)
         check = ObjectCheck(
             task.cluster, task.undeletion, deleted.recreation, task.snapshot.revision, live, read_objects
         )
-        lost = check.compare_when_settled(self.services.clock, tick)
+        lost = check.compare_when_settled(step.clock, step.tick)
         self.kept_records.forget_operation(task.request)
         self.kept_nodes.forget_operation(task.request)
         return lost

@@ -2,21 +2,18 @@
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
-from temporalio import activity
-
-from activities.engine.step_ticket import build_ticket
+from activities.engine.services import Services
+from activities.engine.step_context import Facts, StepContext, define_step
 from activities.undelete.admission_fence import AdmissionFence, find_fence_revision, remove_fence_records
 from activities.undelete.controller_restart import ControllerRestart
 from activities.undelete.exact_activities import IN_USE, ExactActivities
 from activities.undelete.former_records import FormerRecords
 from activities.undelete.live_objects import LiveObjects
-from activities.undelete.undelete_activities import open_audit, run_step
-from quorate.converge import Heartbeat, Receipt
+from quorate.converge import Heartbeat
 from quorate.errors import Failed, Unreachable
-from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import UndeleteStepInput, encode_undeleted_objects
 from quorate.undelete.exact_way import build_fence_scope, choose_watch_s
 
@@ -54,67 +51,57 @@ class FencedWork:
 class FencedActivities:
     exact: ExactActivities
 
-    @activity.defn(name="fence.put-up", no_thread_cancel_exception=True)
-    def put_up_fence(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.exact.services, partial(self._put_up_fence, task, build_ticket(task)))
+    @property
+    def services(self) -> Services:
+        return self.exact.services
 
-    @activity.defn(name="fence.write", no_thread_cancel_exception=True)
-    def write_records(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.exact.services, partial(self._write_records, task, build_ticket(task)))
+    @define_step("fence.put-up")
+    def put_up_fence(self, step: StepContext[UndeleteStepInput]) -> None:
+        with self._open_work(step) as work:
+            self._require_fence(step.task, work)
 
-    @activity.defn(name="fence.remove", no_thread_cancel_exception=True)
-    def remove_records(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.exact.services, partial(self._remove_records, task, build_ticket(task)))
-
-    @activity.defn(name="fence.restart", no_thread_cancel_exception=True)
-    def restart_controllers(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.exact.services, partial(self._restart_controllers, task, build_ticket(task)))
-
-    @activity.defn(name="fence.lift", no_thread_cancel_exception=True)
-    def lift_fence(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.exact.services, partial(self._lift_fence, task, build_ticket(task)))
-
-    def _put_up_fence(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        with self._open_work(task, ticket, tick) as work:
-            self._require_fence(task, work)
-
-    def _write_records(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
+    @define_step("fence.write")
+    def write_records(self, step: StepContext[UndeleteStepInput]) -> Facts:
         """Put the fence up again, because it may have ended while the daemon was down."""
-        with self._open_work(task, ticket, tick) as work:
-            self._require_fence(task, work)
+        with self._open_work(step) as work:
+            self._require_fence(step.task, work)
             work.renew_lease_and_timer()
-            write = self.exact.prepare_write(task, work.past, work.servers[0], work.fence.audit, work.report_progress)
-            done = write.write_objects(work.servers, is_repeated=ticket.attempt > 1, is_fenced=True)
-            for left_s in range(choose_watch_s(task.undeletion), 0, -1):
+            renewing = replace(step, tick=work.report_progress)
+            write = self.exact.prepare_write(renewing, work.past, work.servers[0], work.fence.audit)
+            done = write.write_objects(work.servers, is_repeated=step.ticket.attempt > 1, is_fenced=True)
+            for left_s in range(choose_watch_s(step.task.undeletion), 0, -1):
                 work.report_progress(f"the objects are written; {left_s} s are left for operators to see them")
-                self.exact.services.clock.sleep(1)
+                step.clock.sleep(1)
             work.renew_lease_and_timer()
         return encode_undeleted_objects(done)
 
-    def _remove_records(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+    @define_step("fence.remove")
+    def remove_records(self, step: StepContext[UndeleteStepInput]) -> None:
         """Remove the records, unless the fence has ended since their write. No API server has to be ready."""
-        with self.exact.sources.open_records(task.request, tick, ticket) as past:
-            write = self.exact.prepare_removal(task, past, ticket, tick)
+        with self.exact.sources.open_for_writing(step) as past:
+            write = self.exact.prepare_removal(step, past)
             first_revision = write.find_first_revision()
             if not first_revision or 0 < find_fence_revision(past.etcd) < first_revision:
-                self.exact.remove_written(task, write)
-                if restart := self._build_restart(task, ticket, tick):
+                self.exact.remove_written(step.task, write)
+                if restart := self._build_restart(step):
                     restart.disarm_timers()
                 return
-            self.exact.remove_unreadable(task, write)
-        self._restart_controllers(task, ticket, tick)
-        self._lift_fence(task, ticket, tick)
+            self.exact.remove_unreadable(step.task, write)
+        self.restart_controllers(step)
+        self.lift_fence(step)
         raise Failed(IN_USE)
 
-    def _restart_controllers(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+    @define_step("fence.restart")
+    def restart_controllers(self, step: StepContext[UndeleteStepInput]) -> None:
         """If the daemon was down for long, the timer has restarted the process, and nothing is left to do."""
-        if restart := self._build_restart(task, ticket, tick):
-            with self.exact.clusters.open_cluster(task.cluster, task.request.settings) as live:
-                restart.restart_armed(live.client, partial(self.exact.planes.require_spare_member, task.request))
+        if restart := self._build_restart(step):
+            with self.exact.clusters.open_cluster(step.task.cluster, step.task.request.settings) as live:
+                restart.restart_armed(live.client, partial(self.exact.planes.require_spare_member, step.task.request))
 
-    def _lift_fence(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> None:
+    @define_step("fence.lift")
+    def lift_fence(self, step: StepContext[UndeleteStepInput]) -> None:
         """Lift it in etcd, so that an API server that is restarting delays nothing."""
-        with self.exact.sources.open_records(task.request, tick, ticket) as past:
+        with self.exact.sources.open_for_writing(step) as past:
             remove_fence_records(past.etcd)
 
     def _require_fence(self, task: UndeleteStepInput, work: FencedWork) -> None:
@@ -123,22 +110,23 @@ class FencedActivities:
         for server in work.servers:
             work.fence.require_enforcement(server, work.tick)
 
-    def _build_restart(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> ControllerRestart | None:
-        if not task.undeletion.restarts_controllers:
+    def _build_restart(self, step: StepContext[UndeleteStepInput]) -> ControllerRestart | None:
+        if not step.task.undeletion.restarts_controllers:
             return None
-        nodes = self.exact.read_nodes(task.request, keeps_silence=ticket.attempt == 1)
-        return ControllerRestart(self.exact.services, task.request, nodes, ticket, tick)
+        nodes = self.exact.read_nodes(step.task.request, keeps_silence=step.ticket.attempt == 1)
+        return ControllerRestart(self.services, step, nodes)
 
     @contextmanager
-    def _open_work(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> Iterator[FencedWork]:
+    def _open_work(self, step: StepContext[UndeleteStepInput]) -> Iterator[FencedWork]:
+        task = step.task
         exact, settings = self.exact, task.request.settings
-        with exact.sources.open_records(task.request, tick, ticket) as past, ExitStack() as stack:
+        with exact.sources.open_for_writing(step) as past, ExitStack() as stack:
             exact.read_approved_records(task, past)  # this may take long, so no fence waits for it
             servers = list[LiveObjects]()
             for url in task.api_urls:
                 with suppress(Unreachable):
                     servers.append(stack.enter_context(exact.clusters.open_cluster(task.cluster, settings, url)))
             servers = servers or [stack.enter_context(exact.clusters.open_cluster(task.cluster, settings))]
-            audit = open_audit(exact.services, ticket, servers[0].url)
+            audit = self.services.open_audit(step.ticket, servers[0].url)
             fence = AdmissionFence(task.operation, servers[0].client, past.etcd, audit)
-            yield FencedWork(fence, self._build_restart(task, ticket, tick), past, servers, tick)
+            yield FencedWork(fence, self._build_restart(step), past, servers, step.tick)

@@ -1,13 +1,14 @@
 """Read the records that a cluster had at a revision: from etcd's own history, or else from a backup and the log."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property, partial
 from typing import cast
 
 from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
+from activities.engine.step_context import StepContext
 from activities.undelete.snapshot_listing import SnapshotListingClient
 from activities.undelete.state_folds import StateFolds
 from quorate.advice import advise
@@ -26,6 +27,7 @@ from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.etcd.transactions import StoredRecord
 from quorate.ports import EtcdClient, EtcdClients
 from quorate.remote.command import Ticket
+from quorate.runbooks.undelete import UndeleteStepInput
 from quorate.undelete.exact_gates import SOURCE_RULE, RecordSource, list_ancestor_ids
 
 Records = dict[bytes, StoredRecord]
@@ -183,6 +185,10 @@ class RecordSources:
                 return
         message = f"no member of {request.cluster} answers with a quorum: {'; '.join(reasons)}"
         raise Unreachable(message, next=advise("inspect", request.cluster))
+
+    def open_for_writing(self, step: StepContext[UndeleteStepInput]) -> AbstractContextManager[FormerRecords]:
+        """Connect under the ticket of the step, so that the audit trail has every write."""
+        return self.open_records(step.task.request, step.tick, step.ticket)
 
     def _read_quota_bytes(self, target: EtcdTarget) -> int:
         return self.services.disks.read(target).quota_bytes if self.services.disks else 0

@@ -2,29 +2,24 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from functools import partial
-
-from temporalio import activity
 
 from activities.cluster.queries import write_absent_records
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import Facts, StepContext, define_step
 from activities.undelete.deleted_objects import KeptReadings
 from activities.undelete.former_records import FormerRecords, Records, RecordSources, RecordState, SelectedRecords
 from activities.undelete.handover import ObjectHandover
 from activities.undelete.record_write import remove_written_records
 from activities.undelete.state_folds import StateFolds
-from activities.undelete.undelete_activities import run_step
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.continuous.bursts import PLAIN_NAME
 from quorate.continuous.object_keys import decode_key
-from quorate.converge import Heartbeat, Receipt
+from quorate.converge import Heartbeat
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Omission, UndeletedObjects, Undeletion, Untouched
 from quorate.errors import BadInput
 from quorate.etcd.transactions import split_into_batches
-from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import UndeleteStepInput, encode_undeleted_objects, get_choice, plan_undelete
 from quorate.undelete.targets import select_fitting_keys
 
@@ -59,17 +54,35 @@ class PrefixActivities:
         undeletion = Undeletion("", (), choice.moment, (), (), (), prefix=choice.prefix, keys=keys)
         return plan_undelete(request, manifest, undeletion, Untouched(lost=lost), gates), SelectedRecords(former)
 
-    @activity.defn(name="prefix.write", no_thread_cancel_exception=True)
-    def write_keys(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._write_keys, task, build_ticket(task)))
+    @define_step("prefix.write")
+    def write_keys(self, step: StepContext[UndeleteStepInput]) -> Facts:
+        with self.sources.open_for_writing(step) as past:
+            for batch in split_into_batches(self._read_approved(step.task, past)):
+                step.tick("writing the keys")
+                write_absent_records(past.etcd, batch)
+            return encode_undeleted_objects(
+                UndeletedObjects(keys=tuple(map(decode_key, self._read_written(step.task, past))))
+            )
 
-    @activity.defn(name="prefix.remove", no_thread_cancel_exception=True)
-    def remove_keys(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._remove_keys, task, build_ticket(task)))
+    @define_step("prefix.remove")
+    def remove_keys(self, step: StepContext[UndeleteStepInput]) -> None:
+        with self.sources.open_for_writing(step) as past:
+            remove_written_records(past.etcd, self._read_written(step.task, past))
 
-    @activity.defn(name="prefix.compare", no_thread_cancel_exception=True)
-    def compare_keys(self, task: UndeleteStepInput) -> Receipt:
-        return run_step(self.services, partial(self._compare_keys, task))
+    @define_step("prefix.compare")
+    def compare_keys(self, step: StepContext[UndeleteStepInput]) -> Facts:
+        task = step.task
+        request, revision = task.request, (task.undeletion.moment or task.snapshot).revision
+        with self.sources.open_records(request, step.tick) as past:
+            former = self._read_former(request, past)
+            present = past.etcd.read_records(former)
+            missing = self._read_approved(task, past).keys() - present.keys()
+        self.kept.forget_operation(request)
+        lost = (
+            *list_keys(missing, "a client has deleted it again"),
+            *list_replaced(request, revision, former, present),
+        )
+        return encode_undeleted_objects(UndeletedObjects(lost=lost))
 
     def _read_former(self, request: OperationRequest, past: FormerRecords) -> Records:
         choice = get_choice(request)
@@ -105,32 +118,6 @@ class PrefixActivities:
             for key, each in present
             if each.value == former[key].value and each.revision == each.create_revision
         }
-
-    def _write_keys(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
-        with self.sources.open_records(task.request, tick, ticket) as past:
-            for batch in split_into_batches(self._read_approved(task, past)):
-                tick("writing the keys")
-                write_absent_records(past.etcd, batch)
-            return encode_undeleted_objects(
-                UndeletedObjects(keys=tuple(map(decode_key, self._read_written(task, past))))
-            )
-
-    def _remove_keys(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> None:
-        with self.sources.open_records(task.request, tick, ticket) as past:
-            remove_written_records(past.etcd, self._read_written(task, past))
-
-    def _compare_keys(self, task: UndeleteStepInput, tick: Heartbeat) -> dict[str, str]:
-        request, revision = task.request, (task.undeletion.moment or task.snapshot).revision
-        with self.sources.open_records(request, tick) as past:
-            former = self._read_former(request, past)
-            present = past.etcd.read_records(former)
-            missing = self._read_approved(task, past).keys() - present.keys()
-        self.kept.forget_operation(request)
-        lost = (
-            *list_keys(missing, "a client has deleted it again"),
-            *list_replaced(request, revision, former, present),
-        )
-        return encode_undeleted_objects(UndeletedObjects(lost=lost))
 
 
 def list_replaced(request: OperationRequest, revision: int, former: Records, present: Records) -> list[Omission]:

@@ -8,6 +8,7 @@ from functools import partial
 
 from activities.cluster.queries import write_absent_records
 from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import start_deadline
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_records import REGISTRY, DeletedRecords, is_retained
 from activities.undelete.former_records import Records
@@ -209,9 +210,9 @@ class RecordWrite:
         self, names: Collection[ObjectName], servers: Sequence[LiveObjects]
     ) -> dict[ObjectName, KubeObject]:
         """Read the objects through every API server, and return their metadata. Failed if one cannot be read."""
-        clock, listed = self.audit.clock, dict[ObjectName, KubeObject]()
+        listed = dict[ObjectName, KubeObject]()
         for server in servers:
-            deadline = clock.monotonic() + READABLE_S
+            deadline = start_deadline(self.audit.clock, READABLE_S, self.tick)
             while True:
                 listed = {}
                 with suppress(Unreachable):
@@ -221,10 +222,9 @@ class RecordWrite:
                     unread := self.deleted.read_present(self.etcd, (name for name in names if name not in listed))
                 ):
                     break
-                if clock.monotonic() > deadline:
+                if deadline.is_over:
                     raise Failed(f"{server.url} does not serve {min(unread)} after its record was written")
-                self.tick(f"reading the objects through {server.url}")
-                clock.sleep(READ_POLL_S)
+                deadline.pause(f"reading the objects through {server.url}", READ_POLL_S)
         for name in (name for name in names if name in listed and is_terminating(listed[name])):
             if SEALED_FIELD in self.deleted.objects[name].former:  # only the API server can see its mark
                 revision = self.deleted.records[self.deleted.get_key(name)].revision - 1

@@ -3,19 +3,16 @@
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import cached_property, partial
-
-from temporalio import activity
+from functools import cached_property
 
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import Facts, StepContext, define_step
 from activities.undelete.control_plane import ControlPlanes
 from activities.undelete.former_records import FormerRecords, Records, RecordSources
 from activities.undelete.live_objects import LiveClusters, LiveObjects
-from activities.undelete.undelete_activities import open_audit, run_step
 from quorate.continuous.object_keys import decode_key, name_key
-from quorate.converge import Heartbeat, Receipt
+from quorate.converge import Heartbeat
 from quorate.engine.operation import OperationRequest
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.reversion import RevertedItems, RevertItem
@@ -163,15 +160,13 @@ class RevertActivities:
                 with self.clusters.open_cluster(request.cluster, request.settings) as live:
                     yield past, ObjectVersions(request, self.planes, live)
 
-    @activity.defn(name="revert.write", no_thread_cancel_exception=True)
-    def write_versions(self, task: RevertStepInput) -> Receipt:
-        return run_step(self.services, partial(self._write_versions, task.request, build_ticket(task)))
-
-    def _write_versions(self, request: OperationRequest, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
+    @define_step("revert.write")
+    def write_versions(self, step: StepContext[RevertStepInput]) -> Facts:
+        request = step.task.request
         reversion, done = get_reversion(request), list[RevertItem]()
-        audit = open_audit(self.services, ticket, request.cluster)
+        audit = self.services.open_audit(step.ticket, request.cluster)
         left_alone = list(reversion.left_alone)
-        with self.open_versions(request, reversion.prefix, tick, ticket) as (past, versions):
+        with self.open_versions(request, reversion.prefix, step.tick, step.ticket) as (past, versions):
             exact_keys = (
                 {decode_key(key): key for key in past.etcd.list_keys(reversion.prefix.encode())}
                 if reversion.prefix
@@ -181,7 +176,7 @@ class RevertActivities:
             former = past.read_versions({key: each.revision for key, each in items.items()})
             seen = read_seen_records(past, items, reversion.seen_revision)
             for key, item in items.items():
-                tick(name := name_key(key, reversion.namespace))
+                step.tick(name := name_key(key, reversion.namespace))
                 try:
                     ItemWrite(past.etcd, versions, audit, key, item).run(former.get(key), seen.get(key))
                     done.append(item)

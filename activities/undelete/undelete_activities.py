@@ -1,14 +1,11 @@
-"""The plan and the steps of an undelete through the API, and what the steps of all its ways share."""
+"""The plan and the steps of an undelete through the API."""
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from temporalio import activity
-
-from activities.engine.audited import AuditWriter
+from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
-from activities.engine.step_ticket import build_ticket
+from activities.engine.step_context import Facts, StepContext, define_step
 from activities.undelete.admission_fence import try_probe
 from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import DeletedObjects
@@ -17,7 +14,7 @@ from activities.undelete.live_objects import LiveClusters, LiveObjects
 from activities.undelete.object_check import ObjectCheck
 from quorate.advice import decode_advice
 from quorate.backup.catalogue import Manifest, find_backup
-from quorate.converge import Clock, Heartbeat, Receipt
+from quorate.converge import Clock, Heartbeat
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import ObjectName, Omission, Undeletion
@@ -25,7 +22,6 @@ from quorate.errors import Refusal
 from quorate.kubernetes.api_health import find_dead_webhook
 from quorate.kubernetes.recreation import Recreation
 from quorate.ports import ObjectStores
-from quorate.remote.command import Ticket
 from quorate.runbooks.undelete import (
     WRITES_RULE,
     UndeleteStepInput,
@@ -72,32 +68,26 @@ class UndeleteActivities:
         unread = tuple(convert_remarks(recreation.unread))
         return plan_undelete(request, manifest, undeletion, untouched, list_undelete_gates(missing, unread))
 
-    @activity.defn(name="undelete.wait", no_thread_cancel_exception=True)
-    def wait_for_deletion(self, task: UndeleteStepInput) -> Receipt:
+    @define_step("undelete.wait")
+    def wait_for_deletion(self, step: StepContext[UndeleteStepInput]) -> None:
         """Wait until no object that is to be created is still terminating. Quorate removes no finalizer."""
-        return run_step(self.services, lambda tick: self._wait_for_deletion(task, tick))
-
-    @activity.defn(name="undelete.create", no_thread_cancel_exception=True)
-    def create_objects(self, task: UndeleteStepInput) -> Receipt:
-        ticket = build_ticket(task)
-        return run_step(self.services, lambda tick: self._create_objects(task, ticket, tick))
-
-    def _wait_for_deletion(self, task: UndeleteStepInput, tick: Heartbeat) -> dict[str, str]:
+        task = step.task
         with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
-            wait_until_gone(live, task.undeletion, task.patience_s, self.services.clock, tick)
-        return {}
+            wait_until_gone(live, task.undeletion, task.patience_s, step.clock, step.tick)
 
-    def _create_objects(self, task: UndeleteStepInput, ticket: Ticket, tick: Heartbeat) -> dict[str, str]:
-        recreation = self.deleted.read(task.request, tick)
+    @define_step("undelete.create")
+    def create_objects(self, step: StepContext[UndeleteStepInput]) -> Facts:
+        task = step.task
+        recreation = self.deleted.read(task.request, step.tick)
         with self.clusters.open_cluster(task.cluster, task.request.settings) as live:
-            audit = open_audit(self.services, ticket, live.url)
-            is_repeated = task.is_repeated or ticket.attempt > 1
-            done = ObjectCreation(task.undeletion, recreation, live, audit, tick, is_repeated).run()
+            audit = self.services.open_audit(step.ticket, live.url)
+            is_repeated = task.is_repeated or step.ticket.attempt > 1
+            done = ObjectCreation(task.undeletion, recreation, live, audit, step.tick, is_repeated).run()
             # This is no step of its own, so that the plans of open operations keep their digest.
             check = ObjectCheck(
                 task.cluster, task.undeletion, recreation, task.snapshot.revision, live, live.read_objects
             )
-            done = replace(done, lost=(*done.lost, *check.compare_when_settled(self.services.clock, tick)))
+            done = replace(done, lost=(*done.lost, *check.compare_when_settled(step.clock, step.tick)))
         self.deleted.kept.forget_operation(task.request)
         return encode_undeleted_objects(done)
 
@@ -111,18 +101,6 @@ def wait_until_gone(
     def find_causes() -> tuple[Omission, ...]:
         return find_blockers(live, undeletion, Recreation(), clock.time())
 
-    deadline = clock.monotonic() + patience_s
+    deadline = start_deadline(clock, patience_s)
     for name in filter(is_going, undeletion.creates):
-        wait_for_removal(name, partial(is_going, name), find_causes, deadline - clock.monotonic(), clock, tick)
-
-
-def open_audit(services: Services, ticket: Ticket, place: str) -> AuditWriter:
-    return AuditWriter(services.journals(ticket.operation), ticket, place, services.clock)
-
-
-def run_step(services: Services, work: Callable[[Heartbeat], dict[str, str] | None]) -> Receipt:
-    """Run the work of a step. It returns the facts of the receipt."""
-    clock = services.clock
-    started, began = clock.time(), clock.monotonic()
-    facts = work(services.tick)
-    return Receipt(started=started, duration_s=clock.monotonic() - began, facts=facts or {})
+        wait_for_removal(name, partial(is_going, name), find_causes, deadline.left_s, clock, tick)

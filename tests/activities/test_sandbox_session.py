@@ -10,7 +10,10 @@ import pytest
 
 from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
-from activities.drill.sandbox_session import SandboxSession, build_session_ticket, ignore_progress
+from activities.drill.sandbox_session import SandboxSession, build_session_ticket
+from activities.engine.deadlines import ignore_progress
+from activities.engine.services import Services
+from activities.engine.step_context import StepContext, begin_step
 from quorate.errors import Busy, QuorateError, Refusal
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import Node, Ticket
@@ -45,8 +48,12 @@ def session(machine: Machine) -> SandboxSession:
     manifest, store, journal = prod_manifest(), MemoryStore(), MemoryJournal()
     store.objects |= {manifest.key: b"compressed", manifest.manifest_key: manifest.encode()}
     services = memory_services(lambda _: journal, hosts=SandboxHosts({"attic": machine}), stores=MemoryStores(store))
-    sandbox = SandboxActivities(services, build_session_ticket)
+    sandbox = SandboxActivities(services)
     return SandboxSession(services, sandbox, ApiServerActivities(services), ignore_progress)
+
+
+def begin_session_step(services: Services, task: ProveStepInput) -> StepContext[ProveStepInput]:
+    return begin_step(services, task, build_session_ticket(task))
 
 
 def test_failed_sandbox_session_leaves_sandbox_empty() -> None:
@@ -62,7 +69,8 @@ def test_failed_sandbox_session_leaves_sandbox_empty() -> None:
 
 def test_sandbox_machine_removes_a_proof_after_six_hours_or_a_boot() -> None:
     machine = Machine("attic")
-    session(machine).sandbox.claim(ProveStepInput(API_SERVER_REQUEST, "claim", 2))
+    sandbox = session(machine).sandbox
+    sandbox.claim(begin_session_step(sandbox.services, ProveStepInput(API_SERVER_REQUEST, "claim", 2)))
     (watch,) = (act for act in machine.ran if f"--unit={WATCH.unit}" in act)
     assert watch.endswith(f" 360 {BOOT_RULES}")
     assert machine.ran[-1].endswith(BOOT_RULES) and "install" in machine.ran[-1]
@@ -92,13 +100,13 @@ def test_restore_passes_the_gates_again_after_a_boot_has_emptied_the_node_of_the
     manifest, store, machines = prod_manifest(), MemoryStore(), {name: Machine(name) for name in "abc"}
     store.objects |= {manifest.key: b"compressed", manifest.manifest_key: manifest.encode()}
     services = memory_services(lambda _: MemoryJournal(), hosts=FakeHosts(machines), stores=MemoryStores(store))
-    sandbox = SandboxActivities(services, build_session_ticket)
-    chosen = sandbox.choose(ProveStepInput(API_SERVER_REQUEST, "choose", 1))
+    sandbox = SandboxActivities(services)
+    chosen = sandbox.choose(begin_session_step(services, ProveStepInput(API_SERVER_REQUEST, "choose", 1)))
     members = build_prove_request(build_inventory(sandbox="member"), "demo", "prove-1", "ann").on_member
     task = ProveStepInput(replace(API_SERVER_REQUEST, on_member=members), "restore", 3)
     placement = MemberPlacement("b", MemberLimits(2**30, 100, 2**20), manifest.size_bytes)
     with pytest.raises(Refusal, match="member-room"):  # a fake machine reports no free space
-        sandbox.restore(task.with_backup(replace(chosen, placement=placement)))
+        sandbox.restore(begin_session_step(services, task.with_backup(replace(chosen, placement=placement))))
     assert machines["b"].ran == []
 
 

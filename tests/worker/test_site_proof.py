@@ -16,6 +16,7 @@ from activities.adapters.crypto.x509_issue import X509Issuer
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.drill.site_proof import NO_TRUST_FINDING, SiteProofActivities
 from activities.drill.site_session import require_authority_keys
+from activities.engine.step_context import begin_step
 from activities.site.bundle_opening import BundleOpener
 from activities.streams.compression import compress_zstd
 from quorate.backup.bundle import write_bundle_tar
@@ -29,7 +30,7 @@ from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.remote.command import Ticket
-from quorate.runbooks.drill import DrillRequest, SiteProofResult
+from quorate.runbooks.drill import DrillRequest, DrillStepInput, SiteProofResult
 from tests.fakes.sshd import sshd
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.demo_cluster import SNAPSHOT_BYTES
@@ -107,7 +108,8 @@ class Site:
         store.objects |= {backup.manifest_key: backup.encode(), backup.key: SNAPSHOT_BYTES, bundle.key: stored}
         opener = BundleOpener(services.cipher, LocalSecrets({}), services.certificates, X509Issuer(), time)
         activities = SiteProofActivities(services, opener, read_kit_settings)
-        return activities.run_proof(self.build_request(), Ticket("drill-1", 1, 1, "prove-site"), lambda _: None)
+        task = DrillStepInput(self.build_request(), "prove-site", 1)
+        return activities.prove_site(begin_step(services, task, Ticket("drill-1", 1, 1, "prove-site")))
 
 
 def get_failure(site: Site) -> str:

@@ -667,14 +667,13 @@ class Wiring(StoreWiring):
         """
         from activities.drill.sandbox_api_server import ApiServerActivities
         from activities.drill.sandbox_restore import SandboxActivities
-        from activities.drill.sandbox_session import SandboxSession, build_session_ticket
+        from activities.drill.sandbox_session import SandboxSession
 
         services = replace(self.recovery_services, tick=tick)
-        sandbox = SandboxActivities(services, build_session_ticket)
         return SandboxSession(
             services=services,
-            sandbox=sandbox,
-            serving=ApiServerActivities(services, build_session_ticket),
+            sandbox=SandboxActivities(services),
+            serving=ApiServerActivities(services),
             say=warn,
             track_step=track_step,
         )
