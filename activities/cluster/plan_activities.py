@@ -16,6 +16,7 @@ from activities.cluster.queries import PARALLEL, try_asking
 from activities.cluster.rejoin_survey import read_servers
 from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.rolling_survey import Planner, add_api_machines, read_hashes
+from activities.engine.registration import define_activity
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.cluster.state import ClusterState
 from quorate.converge import Clock
@@ -80,7 +81,7 @@ class PlanActivities:
     def make_activity(self, runbook: Runbook, fresh_plans: FreshPlans) -> Callable[[OperationRequest], Plan]:
         """Make the activity `plan.NAME`. It surveys, unless the daemon has just planned for this request."""
 
-        @activity.defn(name=f"plan.{runbook.name}", no_thread_cancel_exception=True)
+        @define_activity(f"plan.{runbook.name}")
         def plan(request: OperationRequest) -> Plan:
             if fresh_plan := fresh_plans.take_plan(request):
                 activity.logger.info("%s uses the plan that its command has shown", request.operation)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from activities.restore.node_activities import list_needed_directories
+from activities.engine.step_ticket import list_needed_directories
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.advisor import RUNNING_DAEMON, choose_next
 from quorate.diagnosis.context import DiagnosisContext

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import yaml
 
-from activities.drill.sandbox_session import SESSION_TITLES, ServedBackup, ignore_progress
+from activities.drill.sandbox_session import SESSION_TITLES, ServedBackup
+from activities.engine.deadlines import ignore_progress
 from quorate.continuous.moment_text import describe_moment
 from quorate.runbooks.prove import ProveRequest
 from quorate.sandbox.api_server import ApiAnswer

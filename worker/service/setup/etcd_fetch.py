@@ -9,8 +9,9 @@ from tempfile import TemporaryDirectory
 from activities.adapters.downloads import DOWNLOAD_BYTES_MAX, download_file
 from activities.adapters.local.release_files import unpack_programs
 from activities.backup.image_program_upload import ImageProgramUpload
-from activities.backup.tool_upload import RestoreToolUpload, drop_progress
+from activities.backup.tool_upload import RestoreToolUpload
 from activities.cluster.survey import get_running_version
+from activities.engine.deadlines import ignore_progress
 from activities.path_checks import is_regular_file, path_exists
 from activities.user_files import read_user_file
 from quorate.advice import advise
@@ -145,7 +146,7 @@ class ReleaseFetch:
         releases = self.wiring.releases
         read = partial(releases.read_program, copy, releases.find_program(copy, IMAGE_ETCD))
         upload = ImageProgramUpload(self.wiring.services, store, etcd.node.cluster, (), self.ticket)
-        upload.store_program(etcd, read, drop_progress)
+        upload.store_program(etcd, read, ignore_progress)
 
     def _choose_directory(self, cluster: str) -> str:
         """Return `etcd.programs`, unless it is an archive, or has an etcd that another cluster may need."""
