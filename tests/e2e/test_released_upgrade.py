@@ -1,4 +1,4 @@
-"""The newest release runs on a real cluster, is upgraded in the middle of its operations, and is then put back."""
+"""The newest release runs on a real cluster, and is upgraded in the middle of its operations."""
 
 import json
 import shutil
@@ -21,7 +21,6 @@ from worker.state.follower_states import read_follower_states
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
 RELEASE_COMMIT = "c8999d3b"  # 0.4.0
-OVERRIDE = ("--override-gate", "quorum-healthy", "--reason", "a test")
 PAUSE_FILE, TOOL = "/run/pause-staging", "/usr/local/bin/etcdutl"
 PAUSING_TOOL = f"""#!/bin/sh
 case "$2 $*" in restore*--bump*) [ -e {TOOL}.paused ] || touch {TOOL}.paused {PAUSE_FILE};; esac
@@ -145,42 +144,3 @@ def test_running_restore_from_a_member_ends_after_the_upgrade(released, present)
     assert present.json("audit", "verify", operation)["sealed"]
     write_logged(present, "default", "after-the-restore")
     run_on_node(lab, f"mv {TOOL}.real {TOOL}")
-
-
-def test_release_reads_and_restores_what_the_present_version_has_stored(released, present, tmp_path):
-    cluster, file = present.cluster, str(tmp_path / "snapshot.db")
-    kubectl(released, "create", "namespace", "wiki")
-    write_logged(released, "wiki", "pages")
-    switch_daemon(released, present)
-    present.json("snapshots", "pull", present.backup()["snapshot"], file)
-    present.restore("--snapshot", file, *OVERRIDE)
-    set_flags = present.json("set-flags", cluster, "snapshot-count=20000", "--confirm", cluster)
-    kubectl(present, "delete", "configmap/pages", "-n", "wiki")
-    present.json("undelete", cluster, "configmap/pages", "-n", "wiki", "--confirm", cluster)
-    present.backup()
-    write_logged(present, "wiki", "only-in-the-log")
-    operations = (path.name for path in present.state.glob("operations/*"))
-    reports = {each: tmp_path / f"{each}.html" for each in operations if not each.startswith("backup")}
-    for operation, path in reports.items():
-        path.write_text(present.run("report", operation, "-f", "html").stdout)
-
-    switch_daemon(present, released)
-
-    commands = [
-        (),
-        ("operations", "ls"),
-        ("changes", cluster),
-        ("snapshots", "ls", cluster),
-        ("report", "trend", cluster),
-    ]
-    commands += [("snapshots", "verify", cluster, "--all"), ("doctor",), ("inspect", cluster)]
-    for operation, path in reports.items():
-        commands += [
-            ("operations", "show", operation),
-            ("audit", "verify", operation),
-            ("report", "verify", str(path)),
-        ]
-    unreadable = [words for words in commands if released.run(*words).returncode]
-    assert unreadable == [("operations", "show", set_flags["operation"])]  # docs/reference/upgrading.md lists it
-    assert released.restore("--at", "latest", *OVERRIDE)["outcome"] == "restored"
-    assert {"pages", "only-in-the-log"} <= list_config_maps(released, "wiki")

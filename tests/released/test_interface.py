@@ -1,4 +1,4 @@
-"""Scripts, inventories, scenarios and dashboards of every released version keep working."""
+"""Inventories and scenarios of every release keep working, and so do scripts and dashboards since 0.5.0."""
 
 import copy
 from typing import Any
@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.compatibility import refused_settings, refused_words
 from tests.support.interface import commands, names, promised_answers, schemas
-from tests.support.released import RELEASED, VERSIONS, sample
+from tests.support.released import PROMISED_VERSIONS, RELEASED, VERSIONS, sample
 from worker.scenarios import read_scenario
 
 SCENARIOS = sorted(RELEASED.glob("*/scenarios/*.yaml"))
@@ -24,7 +24,7 @@ ANNOUNCED_CHANGES = {
 }
 
 
-@pytest.fixture(scope="module", params=VERSIONS)
+@pytest.fixture(scope="module", params=PROMISED_VERSIONS)
 def version(request: pytest.FixtureRequest) -> str:
     return request.param
 
@@ -33,6 +33,7 @@ def test_every_command_flag_and_default_of_a_release_still_works(version: str) -
     assert list(refused_words(sample(version, "commands"), commands())) == []
 
 
+@pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("kind", ["inventory", "scenario"])
 def test_every_setting_of_a_release_is_still_accepted(version: str, kind: str) -> None:
     assert refused_settings(sample(version, "schemas")[kind], schemas()[kind]) == ANNOUNCED_CHANGES.get(kind, [])

@@ -32,7 +32,8 @@ SHOP_LAB = {"members": 1, "control_plane": "systemd", "sandbox": True}
 BLOG = {"first": "written after the backup", "second": "also only in the change log"}  # deleted ConfigMaps of `shop`
 FENCED_CONFIG_MAP = "fenced"  # also in the namespace `blog`
 RELEASED = Path(__file__).parents[1] / "released"
-VERSIONS = sorted(path.name for path in RELEASED.iterdir() if (path / "commands.json").exists())
+VERSIONS = sorted(path.name for path in RELEASED.iterdir() if (path / "schemas.json").exists())
+PROMISED_VERSIONS = [version for version in VERSIONS if (RELEASED / version / "promised.json").exists()]
 # Of each version the clusters whose commands were recorded.
 SAMPLES = [
     (version, name)

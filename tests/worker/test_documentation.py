@@ -23,7 +23,6 @@ from worker.service.page_index import read_page_index
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))
 INDEX = ROOT / "docs/README.md"
-POINTER = ROOT / "docs/compose.md"  # the compose file of 0.3.0 prints this path
 RUNBOOKS = sorted((ROOT / "runbooks").rglob("*.md"))
 FOR_USERS = [page for page in DOCS if "contributing" not in page.parts and page.stem != "performance"]
 PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
@@ -99,7 +98,7 @@ def test_every_documentation_page_is_listed_in_the_index() -> None:
         for link in LINK.findall(line)
     }
     pages = {page for page in [*DOCS, *RUNBOOKS] if page.parent.name not in LOOKUP_FOLDERS}
-    assert sorted(str(page.relative_to(ROOT)) for page in pages - named - {INDEX, POINTER}) == []
+    assert sorted(str(page.relative_to(ROOT)) for page in pages - named - {INDEX}) == []
 
 
 def test_documents_contain_no_local_paths() -> None:

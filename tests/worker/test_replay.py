@@ -10,7 +10,7 @@ from temporalio.client import WorkflowHistory
 from temporalio.worker import Replayer
 from temporalio.worker.workflow_sandbox import SandboxedWorkflowRunner
 
-from tests.support.released import HISTORIES, VERSIONS, mark_middle_versions, read_json, sample
+from tests.support.released import HISTORIES, PROMISED_VERSIONS, mark_middle_versions, read_json, sample
 from worker.daemon.temporal.registry import WORKFLOWS
 from worker.runtime import workflow_sandbox
 from worker.runtime.temporal_connection import DATA_CONVERTER
@@ -48,7 +48,7 @@ async def test_all_workflows_pass_the_trial_of_the_sdk_that_the_daemon_skips() -
     assert result.replay_failure is None
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", PROMISED_VERSIONS)
 def test_recorded_histories_cover_every_outcome_of_every_runbook(version: str) -> None:
     recorded = defaultdict(set)
     for path in HISTORIES:

@@ -45,7 +45,7 @@ def open_health_file(settings: Settings) -> Iterator[Callable[[Iterable[BackupOb
 
 
 def read_daemon_obstacles(settings: Settings) -> tuple[BackupObstacle, ...]:
-    """Return what the daemon of this state directory reports; nothing if none runs, or one of an older version."""
+    """Return what the daemon of this state directory reports; nothing if none runs."""
     health = daemon_status.read_status_file(settings.state / HEALTH_FILE)
     pid = daemon_status.read_daemon_record(settings).get("pid")
     match health:

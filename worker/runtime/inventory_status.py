@@ -64,7 +64,7 @@ def write_inventory_status(state: Path, status: InventoryStatus) -> None:
 
 
 def read_inventory_status(state: Path) -> InventoryStatus | None:
-    """Read the status; None if the daemon is of a version that reads its file only at its start."""
+    """Read the status; None until the daemon has written one."""
     try:
         return TypeAdapter(InventoryStatus).validate_python(read_status_file(state / STATUS_FILE))
     except ValidationError:

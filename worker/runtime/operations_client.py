@@ -166,7 +166,7 @@ class OperationsClient:
                 kind,
                 request,
                 id=workflow_id,
-                task_queue=await self.choose_queue(kind),
+                task_queue=names.streams_queue if moves_backups(kind) else names.steps_queue,
                 id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
                 memo=memo,
                 search_attributes=await build_search_attributes(self.client, attributes),
@@ -182,12 +182,6 @@ class OperationsClient:
             holder = run.operation if run else "another operation"
             raise Busy(f"{holder} runs on {request.cluster}", next=advise(f"watch {holder}"))
         return run
-
-    async def choose_queue(self, kind: str) -> str:
-        """Return the queue. Backups have their own, unless the daemon is of a version with a single queue."""
-        names = self.names
-        has_own_queue = moves_backups(kind) and await self.list_queue_pollers(names.streams_queue)
-        return names.streams_queue if has_own_queue else names.steps_queue
 
     async def wait_for_worker(self) -> None:
         """Check that a worker polls. This machine's daemon reports that itself; for others the server is asked."""
@@ -218,11 +212,7 @@ class OperationsClient:
 
     async def list_pollers(self, names: ServerNames) -> tuple[str, ...]:
         """Return the daemons that polled recently. The server remembers one that has ended for minutes."""
-        return await self.list_queue_pollers(names.steps_queue)
-
-    async def list_queue_pollers(self, name: str) -> tuple[str, ...]:
-        """Return the workers that polled this queue for workflow tasks."""
-        queue = TaskQueue(name=name)
+        queue = TaskQueue(name=names.steps_queue)
         request = DescribeTaskQueueRequest(
             namespace=self.client.namespace, task_queue=queue, task_queue_type=TaskQueueType.TASK_QUEUE_TYPE_WORKFLOW
         )

@@ -56,7 +56,7 @@ class TemporalServer:
     started: str
     port: int
     version: str
-    private: bool | None = None  # behind a socket in the state directory; None: unknown, as for release 0.1.0
+    private: bool = False  # behind a socket in the state directory
 
     @property
     def address(self) -> str:
@@ -101,7 +101,7 @@ def read_last_server(state: Path) -> TemporalServer | None:
     try:
         record = json.loads((state / "temporal.json").read_text())
         return TemporalServer(
-            record["pid"], record["started"], record["port"], record["version"], record.get("private")
+            record["pid"], record["started"], record["port"], record["version"], record.get("private", False)
         )
     except OSError, ValueError, KeyError, TypeError:
         return None
@@ -121,7 +121,7 @@ def ensure_server(settings: Settings, try_server: TryServer) -> TemporalServer:
         if previous:
             stop_server(previous)
         raise
-    if previous and previous.private is False and not is_private and is_healthy(settings.state, previous):
+    if previous and not previous.private and not is_private and is_healthy(settings.state, previous):
         return previous
     if previous:
         stop_server(previous)

@@ -17,15 +17,6 @@ SECTION_KINDS = ("findings", "gates", "errors", "checks")
 # The words that describe a backup lead to one page, unless a gate, a finding or an error has that id.
 OUTCOMES_PAGE = "backup-outcomes"
 BACKUP_OUTCOMES = ("verified", "degraded", "suspect", "failed", "proved", "unsound", "quarantined", "usable")
-# Released versions accept these names, whose pages are now parts of others.
-FORMER_NAMES_BY_PAGE = {
-    "findings/backups": ("findings/change-log",),
-    "gates/cluster": ("gates/preflight",),
-    "gates/members": ("gates/replace-member", "gates/scale", "gates/start-member", "gates/update-member"),
-    "gates/restore": ("gates/lost-site",),
-    "gates/rolling": ("gates/maintain", "gates/rotate-authority", "gates/rotate-certificates", "gates/upgrade"),
-    "gates/servers": ("gates/stand-ins",),
-}
 FOLDER_TITLES = {
     "": "Runbooks",
     "variants": "Special cases of a restore",
@@ -104,9 +95,8 @@ class PageIndex:
             name: [PagePart(name, text), *by_kind.get(f"checks/{name}", ())] for name, text in self.pages.items()
         }
         outcomes = dict.fromkeys(BACKUP_OUTCOMES, pages[OUTCOMES_PAGE]) if OUTCOMES_PAGE in pages else {}
-        former = {name: parts for page, parts in pages.items() for name in FORMER_NAMES_BY_PAGE.get(page, ())}
         by_id = {id_: self.list_sections(id_) for id_ in self.list_ids()}
-        return {**former, **outcomes, **by_id, **by_kind, **pages}
+        return {**outcomes, **by_id, **by_kind, **pages}
 
     def get_section(self, kind: str, id_: str) -> PagePart:
         return PagePart(self.section_pages[kind, id_], self.sections[kind][id_])

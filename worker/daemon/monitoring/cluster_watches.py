@@ -31,7 +31,7 @@ from worker.daemon.monitoring.temporal_watch import TemporalWatch
 from worker.runtime.wiring import Wiring
 
 START_INTERVAL_S = 60.0  # at a start, a longer fixed interval counts as this one
-log = structlog.get_logger("quorate.eyes")  # released logs have this name
+log = structlog.get_logger("quorate.monitoring")
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from worker.daemon.process.task_threads import ThreadPerTask
 
 ELECTION_S = 2.5  # after a member has fallen silent, the others need this time to drop or replace their leader
 GROUP_SIZE, GROUP_EVERY_S = 20, 0.6  # clusters begin in groups, which spreads their handshakes and later polls
-log = structlog.get_logger("quorate.eyes")  # released logs have this name
+log = structlog.get_logger("quorate.monitoring")
 
 
 @dataclass(slots=True)

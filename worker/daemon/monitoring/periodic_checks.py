@@ -20,7 +20,7 @@ PER_TARGET = 4  # a store that hangs blocks at most so many threads
 BLOCKED_S = 60.0  # a target is blocked if all its checks have been running for so long
 NUMBER = re.compile(r"0x[0-9a-f]+|\d+")
 Interval = float | Callable[[], float]  # a function, if a reload of the inventory can change it
-log = structlog.get_logger("quorate.eyes")  # released logs have this name
+log = structlog.get_logger("quorate.monitoring")
 
 
 @dataclass(slots=True, eq=False)

@@ -58,7 +58,7 @@ def build_workers(
 ) -> list[AbstractAsyncContextManager[Any]]:
     """Build all workers. Operations that change nodes share no queue, thread, connection or event loop with backups.
 
-    The queue for steps accepts every workflow, because version 0.1.0 started all of them there.
+    The queue for steps accepts every workflow, so that it continues a backup that an earlier version began there.
     """
     node_wiring = NodeWiring(
         wiring.settings,

@@ -18,7 +18,7 @@ ANSWER_S = 60.0
 
 
 def request_reload(settings: Settings, actor: str) -> InventoryStatus:
-    """Leave a request in the state directory and wait for the answer. SIGHUP would end a daemon of version 0.2."""
+    """Leave a request in the state directory and wait for the answer."""
     request, deadline = ReloadRequest(secrets.token_hex(8), actor), time.monotonic() + ANSWER_S
     is_sent = False
     while time.monotonic() < deadline:
@@ -41,7 +41,7 @@ def request_reload(settings: Settings, actor: str) -> InventoryStatus:
             is_sent = True
         time.sleep(0.05)
     raise StillRunning(
-        f"the daemon has not answered within {ANSWER_S:.0f} s; one of an earlier version has to be started again",
+        f"the daemon has not answered within {ANSWER_S:.0f} s",
         next=Advice(f"tail {get_log_path(settings)}"),
     )
 

@@ -101,8 +101,6 @@ async def wait_for_answer[T](handle: WorkflowHandle[Any, T], relay: MessageRelay
                 if answer.done():
                     return answer.result()
                 status = (await handle.describe()).raw_description
-                if status.pending_workflow_task.attempt > 1:  # a daemon of 0.4.0 does not know the workflow
-                    raise TimeoutError
                 for pending in status.pending_activities:  # the server removes one whose heartbeats have ended
                     if details := await DATA_CONVERTER.decode(pending.heartbeat_details.payloads):
                         limit.reschedule(asyncio.get_running_loop().time() + silent_s)

@@ -77,9 +77,9 @@ class OperationControl:
             raise BadInput(
                 f"the reason has {len(reason)} characters, and {REASON_LENGTH_MAX} are allowed; nothing was cancelled"
             )
-        # An older daemon takes no reason, or only the name.
-        arguments = (actor, self.login, show_invisible(reason))[: 3 if reason else 2 if self.login else 1]
-        effect = await self.client.send_update(self.run, "cancel", *arguments, update_id=update_id)
+        effect = await self.client.send_update(
+            self.run, "cancel", actor, self.login, show_invisible(reason), update_id=update_id
+        )
         return f"cancelled by {actor}: {effect}"
 
 
