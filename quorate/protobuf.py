@@ -1,4 +1,8 @@
-"""The wire format of protobuf, for messages whose definitions Quorate does not have."""
+"""The wire format of protobuf, for messages whose definitions Quorate does not have.
+
+The library `protobuf` reads such messages about as fast. But loading it takes 25 ms, which is a tenth of the time of
+`quorate operations ls`, and it has no public function that writes a field by its number.
+"""
 
 from collections.abc import Iterator
 

@@ -1,6 +1,5 @@
 """Add a cluster and its store to the bytes of an inventory. Lines are only inserted; no other byte changes."""
 
-import codecs
 import re
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
@@ -19,18 +18,9 @@ from quorate.inventory.writer import (
     format_inventory_lines,
     list_decisions,
 )
-from quorate.text.encoding import decode_file_text
+from quorate.text.encoding import decode_file_text, encode_file_text
 from quorate.text.yaml_reader import YamlError, list_entries, read_yaml
 
-# The mark of UTF-32 comes first, because it begins like that of UTF-16.
-ENCODING_BY_MARK = {
-    codecs.BOM_UTF32_LE: "utf-32-le",
-    codecs.BOM_UTF32_BE: "utf-32-be",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-    codecs.BOM_UTF8: "utf-8",
-    b"": "utf-8",
-}
 FILE_PER_CLUSTER = re.compile(r"[^*?[]*\*\.ya?ml")  # a pattern such as clusters/*.yaml
 LINE_ENDS = "\r\n\x85\u2028\u2029"  # those that YAML counts
 LINE = re.compile(f"[^{LINE_ENDS}]*(?:\r\n|[{LINE_ENDS}])|[^{LINE_ENDS}]+")
@@ -98,8 +88,9 @@ def add_cluster(
         replace(each, line=each.line + lines_before, field=f"clusters.{each.field}")
         for each in list_decisions((cluster,))
     )
-    mark, encoding = next(each for each in ENCODING_BY_MARK.items() if data.startswith(each[0]))
-    return InventoryContent(mark + text.encode(encoding), inventory, decisions, next(iter(new_files.items()), None))
+    return InventoryContent(
+        encode_file_text(text, like=data), inventory, decisions, next(iter(new_files.items()), None)
+    )
 
 
 def insert_entry(text: str, name: str, section: str, entry: InventoryEntry) -> tuple[str, int]:

@@ -11,7 +11,6 @@ from difflib import get_close_matches
 from quorate.advice import advise
 from quorate.errors import BadInput
 from quorate.etcd.members import parse_vendor_version
-from quorate.text.quantities import SIZE_UNITS
 
 QUOTA_FLAG, GATES_FLAG = "quota-backend-bytes", "feature-gates"
 RETENTION_FLAG, MODE_FLAG = "auto-compaction-retention", "auto-compaction-mode"
@@ -19,7 +18,7 @@ HEARTBEAT_FLAG, ELECTION_FLAG = "heartbeat-interval", "election-timeout"
 EXPERIMENTAL = "experimental-"
 RENAMED_IN, OLD_NAMES_GONE_IN = (3, 6, 0), (3, 7, 0)
 MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
-BYTES = {unit: 1024**power for power, unit in enumerate(SIZE_UNITS)}
+BYTES = {unit: 1024**power for power, unit in enumerate(("B", "KiB", "MiB", "GiB", "TiB"))}
 FLAGS_PAGE = advise("page", "set-flags", comment="lists the flags and their values")
 
 
@@ -56,6 +55,7 @@ def build_choice_kind(*choices: str) -> ValueKind:
 
 
 def normalize_duration(text: str) -> str:
+    """Check a duration. durationpy would also accept days and weeks, with which etcd does not start."""
     if text != "0" and parse_amount(text, MILLISECONDS) >= 10**12:  # Go's durations end at 292 years
         raise ValueError(text)
     return "0s" if text == "0" else text

@@ -1,33 +1,26 @@
-"""Decode a text file by its byte-order mark."""
+"""Turn the bytes of a text file into text, and back."""
 
-import codecs
+import json
 
 from quorate.errors import BadInput
 
-BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark is the beginning of this one
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
+KEEP_BYTES = "surrogateescape"  # for a file whose comments may have any encoding
 
 
-def decode_file_text(data: bytes, name: str) -> str:
-    """Decode as UTF-8 unless a byte-order mark says otherwise.
-
-    BadInput names the line, because a code page cannot be guessed.
-    """
-    encoding = next((encoding for mark, encoding in BYTE_ORDER_MARKS if data.startswith(mark)), "utf-8")
+def decode_file_text(data: bytes, name: str, errors: str = "strict") -> str:
+    """Decode UTF-8, UTF-16 or UTF-32. BadInput names the line, because a code page cannot be guessed."""
     try:
-        text = data.decode(encoding)
+        return data.decode(json.detect_encoding(data), errors)  # YAML has the same rule as JSON
     except UnicodeDecodeError as error:
-        if encoding == "utf-8":
-            line, byte = data.count(b"\n", 0, error.start) + 1, data[error.start]
-            raise BadInput(
-                f"{name}:{line}: byte 0x{byte:02x} is not UTF-8: save the file as UTF-8, not as ANSI or Windows-1252"
-            ) from error
-        raise BadInput(f"{name} has a byte-order mark of {encoding}, but other content: {error.reason}") from error
-    if "\0" in text:
-        raise BadInput(f"{name} contains zero bytes: save it as UTF-8, not as UTF-16 without a byte-order mark")
-    return text
+        if error.encoding != "utf-8":
+            raise BadInput(f"{name} begins as {error.encoding}, but has other content: {error.reason}") from error
+        line, byte = error.object.count(b"\n", 0, error.start) + 1, error.object[error.start]
+        raise BadInput(
+            f"{name}:{line}: byte 0x{byte:02x} is not UTF-8: save the file as UTF-8, not as ANSI or Windows-1252"
+        ) from error
+
+
+def encode_file_text(text: str, *, like: bytes) -> bytes:
+    """Encode YAML with the byte-order mark and the byte order of a file. Its first character shows that order."""
+    mark = like[: len("".encode(json.detect_encoding(like)))]
+    return mark + text.encode(json.detect_encoding(like.removeprefix(mark)))

@@ -1,16 +1,21 @@
-"""Format sizes and durations."""
+"""Format counts, sizes and durations."""
 
 import math
 
-SIZE_UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
+lazy from humanize import naturalsize
+
+
+def format_count(count: int, noun: str) -> str:
+    """`1 key`, `3 keys`."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def format_size(count: float) -> str:
-    """`1.2 GiB`."""
-    unit = 0
-    while count >= 1024 and unit < len(SIZE_UNITS) - 1:
-        count, unit = count / 1024, unit + 1
-    return f"{count:.0f} {SIZE_UNITS[unit]}" if unit == 0 or count >= 100 else f"{count:.1f} {SIZE_UNITS[unit]}"
+    """`512 B`, `1.2 GiB`, `256 MiB`."""
+    if count < 1024:
+        return f"{count:.0f} B"
+    size = naturalsize(count, binary=True)
+    return size if len(size) < len("100.0 MiB") else naturalsize(count, binary=True, format="%.0f")
 
 
 def format_seconds(seconds: float) -> str:

@@ -24,6 +24,7 @@ FORMS = {
     "as vi does": f"{TEXT}\n".encode(),
     "without a line end": TEXT.encode(),
     "marked": codecs.BOM_UTF8 + f"{TEXT}\n".encode(),
+    "UTF-16 without a mark": f"{TEXT}\n".encode("utf-16-le"),
     "by PowerShell": codecs.BOM_UTF16_LE + f"{TEXT}\n".encode("utf-16-le"),
     "with other line ends": TEXT.replace("\n", "\r").encode(),
     "indented by a template": textwrap.indent(TEXT, "    ").encode(),
@@ -50,11 +51,11 @@ def test_kubeconfig_written_by_powershell_is_read(tmp_path: Path) -> None:
 
 def test_secret_file_with_wrong_byte_order_mark_is_named(tmp_path: Path) -> None:
     (tmp_path / "secret").write_bytes(codecs.BOM_UTF16_LE + b"odd")
-    with pytest.raises(Denied, match=f"file:{tmp_path}/secret has a byte-order mark of utf-16"):
+    with pytest.raises(Denied, match=f"file:{tmp_path}/secret begins as utf-16-le, but has other content"):
         LocalSecrets({}).resolve(f"file:{tmp_path}/secret")
 
 
-@pytest.mark.parametrize("data", ["hush".encode("utf-16-le"), "hüsh".encode("cp1252"), b"\x30\x82\x01\x00"])
+@pytest.mark.parametrize("data", [b"hush\0", "hüsh".encode("cp1252"), b"\x30\x82\x01\x00"])
 def test_secret_file_that_is_not_utf_8_is_named_without_its_content(tmp_path: Path, data: bytes) -> None:
     (tmp_path / "secret").write_bytes(data)
     with pytest.raises(Denied, match=f"^file:{tmp_path}/secret is not text in UTF-8: save it as UTF-8, and a cert"):

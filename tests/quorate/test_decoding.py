@@ -1,11 +1,11 @@
-"""Files as editors save them: what the file marks is read, and what it does not mark is never guessed."""
+"""Files as editors save them: every encoding of Unicode is read, and a code page is never guessed."""
 
 import codecs
 
 import pytest
 
 from quorate.errors import BadInput
-from quorate.text.encoding import decode_file_text
+from quorate.text.encoding import decode_file_text, encode_file_text
 
 TEXT = "name: Zürich\r\nhost: a\n"
 
@@ -18,11 +18,14 @@ TEXT = "name: Zürich\r\nhost: a\n"
         TEXT.encode("utf-16"),
         codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"),
         TEXT.encode("utf-32"),
+        TEXT.encode("utf-16-le"),
+        codecs.BOM_UTF32_BE + TEXT.encode("utf-32-be"),
     ],
-    ids=["utf-8", "utf-8 with a mark", "utf-16", "utf-16 big-endian", "utf-32"],
+    ids=["utf-8", "utf-8 with a mark", "utf-16", "utf-16 big-endian", "utf-32", "no mark", "utf-32 big-endian"],
 )
-def test_text_file_is_decoded_by_its_byte_order_mark(data: bytes) -> None:
+def test_text_file_is_decoded_and_encoded_again_as_it_was(data: bytes) -> None:
     assert decode_file_text(data, "q.yaml") == TEXT
+    assert encode_file_text(TEXT, like=data) == data
 
 
 def test_text_file_in_code_page_is_refused_with_line_number() -> None:
@@ -30,11 +33,6 @@ def test_text_file_in_code_page_is_refused_with_line_number() -> None:
         decode_file_text(f"a: b\n{TEXT}".encode("cp1252"), "q.yaml")
 
 
-def test_utf_16_file_without_byte_order_mark_is_refused() -> None:
-    with pytest.raises(BadInput, match="save it as UTF-8, not as UTF-16 without"):
-        decode_file_text("a: b".encode("utf-16-le"), "q.yaml")
-
-
 def test_text_file_with_truncated_character_is_refused() -> None:
-    with pytest.raises(BadInput, match="has a byte-order mark of utf-16, but other content"):
+    with pytest.raises(BadInput, match="begins as utf-16-le, but has other content"):
         decode_file_text(TEXT.encode("utf-16")[:-1], "q.yaml")

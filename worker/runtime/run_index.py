@@ -1,7 +1,8 @@
 """Query the index of runs of the embedded Temporal server without Temporal's SDK.
 
-Loading the SDK takes as long as all the rest of `quorate operations ls`. So this module sends the one request that a
-listing needs with plain gRPC. The field numbers are those of Temporal's public API, which never changes them.
+`quorate operations ls` loads its modules in 0.27 s. The SDK would add 0.24 s, and only its messages 0.11 s.
+So this module sends the one request that a listing needs with plain gRPC. The field numbers are those of Temporal's
+public API, which never changes them.
 """
 
 import json

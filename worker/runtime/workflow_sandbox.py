@@ -12,5 +12,7 @@ class TestedWorkflowRunner(SandboxedWorkflowRunner):
 
 # Do not import workflows again for every run: files that are replaced under a running daemon are of another version.
 WORKFLOW_SANDBOX = TestedWorkflowRunner(
-    restrictions=SandboxRestrictions.default.with_passthrough_modules("quorate", "workflows", "yaml")
+    restrictions=SandboxRestrictions.default.with_passthrough_modules(
+        "quorate", "workflows", "yaml", "humanize", "durationpy"
+    )
 )

@@ -14,8 +14,6 @@ from quorate.operation_ids import parse_operation_time
 if TYPE_CHECKING:
     from quorate.engine.plan import Plan
 
-TIME_LETTERS = 10  # time part of a ULID
-
 
 @dataclass(frozen=True, slots=True)
 class OperationRecord:
@@ -86,6 +84,6 @@ def read_operation_cluster(directory: Path) -> str:
 def parse_start_time(operation: str) -> float:
     """Parse the start time from the operation's id; 0 if it contains no ULID."""
     try:
-        return parse_operation_time(operation) if len(operation.rpartition("-")[2]) >= TIME_LETTERS else 0.0
+        return parse_operation_time(operation)
     except ValueError:
         return 0.0

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
-from quorate.text.encoding import BYTE_ORDER_MARKS, decode_file_text
+from quorate.text.encoding import KEEP_BYTES, decode_file_text
 from quorate.text.pem import clean_pem_file, is_pem_file
 
 
@@ -22,10 +22,12 @@ class LocalSecrets:
                 raise Denied(f"{reference}: this variable is not set in the environment of the daemon")
             return self.environment[name].encode()
         try:
-            data = read_user_file(Path(name))
+            # No library reads a key in UTF-16, or after the byte-order mark that editors on Windows write.
+            data = decode_file_text(read_user_file(Path(name)), reference, KEEP_BYTES).encode(errors=KEEP_BYTES)
         except OSError as error:
             raise Denied(f"{reference}: {error.strerror}") from error
-        data = remove_byte_order_mark(data, reference)
+        except BadInput as error:
+            raise Denied(str(error)) from error
         data = clean_pem_file(data) if is_pem_file(data) else check_text(data, reference)
         return data.removesuffix(b"\n").removesuffix(b"\r")
 
@@ -36,13 +38,3 @@ def check_text(data: bytes, reference: str) -> bytes:
     if any("\0" in line or "\ufffd" in line for line in lines):
         raise Denied(f"{reference} is not text in UTF-8: save it as UTF-8, and a certificate or a key as PEM")
     return data
-
-
-def remove_byte_order_mark(data: bytes, reference: str) -> bytes:
-    """Remove the byte order mark that editors on Windows or PowerShell write: no library reads a key after one."""
-    if not data.startswith(tuple(mark for mark, _ in BYTE_ORDER_MARKS)):
-        return data
-    try:
-        return decode_file_text(data, reference).encode()
-    except BadInput as error:
-        raise Denied(str(error)) from error

@@ -7,9 +7,7 @@ from activities.durable_files import lock_directory, replace_file, replace_file_
 from activities.path_checks import path_exists
 from activities.user_files import read_user_file
 from quorate.errors import BadInput, Denied
-from quorate.text.encoding import decode_file_text
-
-KEEP_BYTES = "surrogateescape"  # a comment may have any encoding, and is written back unchanged
+from quorate.text.encoding import KEEP_BYTES, decode_file_text
 
 
 class LocalKnownHosts:
@@ -40,6 +38,4 @@ class LocalKnownHosts:
 
 def read_known_hosts(path: Path) -> str:
     """Return the text. A file in UTF-16, as PowerShell writes it, is decoded, and is UTF-8 after a change."""
-    data = read_user_file(path) if path_exists(path) else b""
-    is_wide = b"\0" in data[:4]
-    return decode_file_text(data, str(path)) if is_wide else data.decode(errors=KEEP_BYTES)
+    return decode_file_text(read_user_file(path), str(path), KEEP_BYTES) if path_exists(path) else ""

@@ -2,14 +2,15 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from posixpath import normpath
 from urllib.parse import urlsplit
+
+lazy import durationpy
 
 from quorate.etcd.members import parse_vendor_version
 
 BOOLEAN_VALUES = {"t": "1", "true": "1", "f": "0", "false": "0"}  # as Go parses them; 1 and 0 are valid too
-UNIT_SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_DURATION = r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)"
 V2_FLAG = "enable-v2"
 V2_NOTE = f"etcd runs with --{V2_FLAG}: keys of the v2 API are in no snapshot, and a restore removes them"
 V2_REMOVED_IN = (3, 6, 0)  # later versions ignore the setting in a variable or a file
@@ -28,8 +29,9 @@ def normalize_flag_value(value: str) -> object:
         return frozenset(normalize_url(each) for each in text.split(",") if each.strip())
     if text.startswith("/"):
         return normalize_path(text)
-    if re.fullmatch(f"({_DURATION})+", text):
-        return sum(float(number) * UNIT_SECONDS[unit] for number, unit in re.findall(_DURATION, text))
+    if text[:1].isdigit() and text[-1].isalpha():
+        with suppress(durationpy.DurationError):
+            return durationpy.from_str(text).total_seconds()
     return BOOLEAN_VALUES.get(text.lower(), text)
 
 

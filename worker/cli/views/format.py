@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from quorate.advice import Advice, AdviceFormat
-from worker.cli.views.terminal import OWN_ESCAPE, format_next, measure_text
+from worker.cli.views.terminal import OWN_ESCAPE, format_next, measure_text, wrap_words
 
 COLOURS = {"red": 31, "green": 32, "yellow": 33, "cyan": 36, "bold": 1, "dim": 2}
 
@@ -48,12 +48,5 @@ def wrap_text(text: str, columns: int, into: str = "   ") -> str:
     """Wrap text; further lines begin with `into`. With 0 columns the text is not wrapped."""
     if not columns or measure_text(text) <= columns:
         return text
-    lines = [""]
     indent = text[: len(text) - len(text.lstrip())]
-    for word in text.split():
-        longer_line = f"{lines[-1]} {word}" if lines[-1].strip() else f"{indent if len(lines) == 1 else into}{word}"
-        if measure_text(longer_line) > columns and lines[-1].strip():
-            lines.append(f"{into}{word}")
-        else:
-            lines[-1] = longer_line
-    return "\n".join(lines)
+    return "\n".join(wrap_words(" ".join(text.split()), columns, indent, into))

@@ -7,7 +7,10 @@ begin with `OWN_ESCAPE`, which others cannot know, and become real ones only aft
 import os
 import re
 import sys
+import textwrap
 from collections.abc import Callable, Iterable
+
+lazy from rich.cells import cell_len
 
 from quorate.advice import explain_decisions, split_comment
 from quorate.text.control_characters import show_invisible, show_on_one_line
@@ -58,5 +61,19 @@ def format_error_lines(message: str, next_command: str) -> str:
 
 
 def measure_text(text: str) -> int:
-    """Return the number of characters that are shown, without colours."""
-    return len(OWN_COLOUR.sub("", text)) if OWN_ESCAPE in text else len(text)
+    """Return the number of columns that the text takes. Colours take none, and a wide character takes two."""
+    shown = OWN_COLOUR.sub("", text) if OWN_ESCAPE in text else text
+    return len(shown) if shown.isascii() else cell_len(shown)  # most output need not load rich
+
+
+def wrap_words(text: str, columns: int, first: str, further: str, word: str = r"\S+") -> list[str]:
+    """Wrap between the matches of `word`. The first row begins with `first`, and the others with `further`.
+
+    textwrap would count colour codes, so it gets a stand-in of the same width for each word.
+    """
+    words, margin = iter(re.findall(word, text)), " " * measure_text(first)
+    stand_ins = re.sub(word, lambda found: "\0" * max(1, measure_text(found[0])), text)
+    wrapped = textwrap.fill(
+        stand_ins, max(1, columns), initial_indent=margin, subsequent_indent=further, break_long_words=False
+    )
+    return (first + re.sub("\0+", lambda _: next(words), wrapped.removeprefix(margin))).split("\n")
