@@ -40,6 +40,11 @@ class Regression:
         return decode_advice(self.next)
 
     @property
+    def problem(self) -> str:
+        """The message without the name of the node. Records have only the whole message."""
+        return self.message.removeprefix(f"{self.node}: ")
+
+    @property
     def observation(self) -> Observation:
         """The observation from before the operation, with which a later look is compared."""
         return Observation(self.kind, self.node, self.name, self.old, self.detail, self.path)

@@ -60,14 +60,15 @@ def diagnose_certificate_expiry(case: DiagnosisContext) -> Iterator[Finding]:
     for name, node in sorted(case.seen.reachable.items()):
         for path, certificate in list_etcd_certificates(case.seen, name):
             if CERTIFICATE_DAYS_MIN <= (left := certificate.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
-                message = f"{name}: {path} expires in {left:.0f} days"
+                message = f"{path} expires in {left:.0f} days"
                 evidence = describe_renewal(case.seen, name, certificate)
                 advice = advise_etcd_renewal(case, name, path, certificate)
-                yield Finding("certificate-soon", "NOTE", message, evidence, advice)
+                yield Finding("certificate-soon", "NOTE", message, evidence, advice).name_member(name)
         for path, certificate in list_self_signed(case.seen, name):
             if (left := certificate.days_left(node.now)) < EXPIRY_NOTICE_DAYS:
-                message = f"{name}: {path} " + (f"expires in {left:.0f} days" if left > 0 else "has expired")
+                message = f"{path} " + (f"expires in {left:.0f} days" if left > 0 else "has expired")
                 evidence = (
                     "etcd has made it for auto-tls, and makes a new one only if the file is missing at its start"
                 )
-                yield Finding("certificate-soon", "NOTE", message, evidence, advise("page", "certificate-soon"))
+                advice = advise("page", "certificate-soon")
+                yield Finding("certificate-soon", "NOTE", message, evidence, advice).name_member(name)

@@ -91,7 +91,7 @@ def diagnose_disk_space(case: DiagnosisContext) -> Iterator[Finding]:
     for name, node in sorted(case.seen.reachable.items()):
         etcd, free = case.seen.answering.get(name), node.spaces.get(data_dir)
         if etcd and free is not None and free < (needed := compute_staging_bytes(etcd.db_bytes)):
-            message = f"{name}: only {free // MIB} MiB are free at {data_dir}"
+            message = f"only {free // MIB} MiB are free at {data_dir}"
             evidence = f"a restore needs {needed // MIB} MiB beside the live data and would be refused"
             advice = case.advise_on_node(name, f"df -h {data_dir}").with_comment("free space, or enlarge the disk")
             if kept_bytes := sum(node.kept.values()):
@@ -100,9 +100,10 @@ def diagnose_disk_space(case: DiagnosisContext) -> Iterator[Finding]:
                 )
                 advice = advice.with_comment(condition, advise("tidy", case.name, "--older-than", "1m"))
             if free < DISK_BYTES_MIN:
-                yield Finding("disk-low", "FAIL", message, "etcd will stop when it needs its next log file", advice)
+                evidence = "etcd will stop when it needs its next log file"
+                yield Finding("disk-low", "FAIL", message, evidence, advice).name_member(name)
             else:
-                yield Finding("disk-low", "WARN", message, evidence, advice)
+                yield Finding("disk-low", "WARN", message, evidence, advice).name_member(name)
 
 
 def diagnose_lagging_members(case: DiagnosisContext) -> Iterator[Finding]:

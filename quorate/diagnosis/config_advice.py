@@ -148,7 +148,7 @@ def diagnose_dangerous_flags(case: DiagnosisContext) -> Iterator[Finding]:
         for flag, evidence in DANGEROUS_FLAGS.items():
             if unit.flags.get(flag, "false").lower() not in {"false", "0", ""}:
                 advice = advise_flag_removal(case, name, flag)
-                yield Finding(flag, "WARN", f"{name}: etcd runs with --{flag}", evidence, advice)
+                yield Finding(flag, "WARN", f"etcd runs with --{flag}", evidence, advice).name_member(name)
 
 
 def get_numeric_flag(unit: UnitState, flag: str, default: float) -> float:
@@ -303,10 +303,10 @@ def diagnose_disabled_units(case: DiagnosisContext) -> Iterator[Finding]:
     for name, node in sorted(case.seen.reachable.items()):
         units = sorted(u.unit for u in node.units.values() if u.state == "active" and u.file_state == "disabled")
         if units:
-            message = f"{name}: {join_names(units)} runs but is not enabled"
+            message = f"{join_names(units)} runs but is not enabled"
             evidence = "after a reboot systemd does not start it, unless another unit requires it"
             advice = case.advise_on_node(name, f"systemctl enable {' '.join(units)}")
-            yield Finding("not-enabled", "NOTE", message, evidence, advice)
+            yield Finding("not-enabled", "NOTE", message, evidence, advice).name_member(name)
 
 
 def diagnose_cron_jobs(case: DiagnosisContext) -> Iterator[Finding]:
@@ -316,21 +316,15 @@ def diagnose_cron_jobs(case: DiagnosisContext) -> Iterator[Finding]:
         for path, line in habits:
             edit = case.advise_on_node(name, f"vi {path}", terminal=True)
             if "delete" in line or "rm" in line.split():
-                message = f"{name}: {path} deletes backups by age alone: `{line}`"
+                message = f"{path} deletes backups by age alone: `{line}`"
                 evidence = (
                     "if backups stop, it deletes them until none is left; `backup.retention` always keeps the "
                     "newest verified ones"
                 )
-                yield Finding(
-                    "cron-deletes",
-                    "NOTE",
-                    message,
-                    evidence,
-                    edit.with_comment("use quorate snapshots prune instead"),
-                )
+                advice = edit.with_comment("use quorate snapshots prune instead")
+                yield Finding("cron-deletes", "NOTE", message, evidence, advice).name_member(name)
             else:
-                message = f"{name}: {path} also takes snapshots"
+                message = f"{path} also takes snapshots"
                 evidence = "these snapshots are not verified, and each one reads the whole database again"
-                yield Finding(
-                    "cron-snapshot", "NOTE", message, evidence, edit.with_comment("use backup.schedule instead")
-                )
+                advice = edit.with_comment("use backup.schedule instead")
+                yield Finding("cron-snapshot", "NOTE", message, evidence, advice).name_member(name)

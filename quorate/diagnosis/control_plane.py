@@ -121,13 +121,12 @@ def diagnose_stopped_kubelets(case: DiagnosisContext) -> Iterator[Finding]:
 def diagnose_duplicate_manifests(case: DiagnosisContext) -> Iterator[Finding]:
     """Report copies of manifests that the kubelet would run, usually left by an editor or as a backup."""
     for name, paths in find_duplicate_manifests(case.settings, case.seen).items():
-        message = f"{name}: the kubelet also runs copies of manifests: {', '.join(paths)}"
+        message = f"the kubelet also runs copies of manifests: {', '.join(paths)}"
         evidence = (
             "the kubelet reads every file there whose name has no leading dot; a freeze or a restore is refused"
         )
-        yield Finding(
-            "second-manifest", "WARN", message, evidence, advise_manifest_removal(case.settings, name, paths)
-        )
+        advice = advise_manifest_removal(case.settings, name, paths)
+        yield Finding("second-manifest", "WARN", message, evidence, advice).name_member(name)
 
 
 def diagnose_control_plane_certificates(case: DiagnosisContext) -> Iterator[Finding]:
@@ -153,7 +152,7 @@ def diagnose_control_plane_certificates(case: DiagnosisContext) -> Iterator[Find
                     else case.advise_on_node(name, renewal.command, comment=renewal.comment)
                 )
                 level: Literal["FAIL", "WARN"] = "FAIL" if expired else "WARN"
-                yield Finding("control-plane-certificate", level, f"{name}: {problem}", evidence, advice)
+                yield Finding("control-plane-certificate", level, problem, evidence, advice).name_member(name)
 
 
 def get_api_server_process(case: DiagnosisContext) -> str:

@@ -1,7 +1,7 @@
 """A finding: one thing that is wrong or could be better, with the next command."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Literal
 
@@ -34,6 +34,12 @@ class Finding:
     ways: tuple[RecoveryOption, ...] = ()  # recovery options, the least loss first
     remedy: Remedy | None = None
     facts: tuple[tuple[str, str], ...] = ()  # the evidence without raw errors, as members or "" and their state
+    member: str = ""  # only if the finding is about one member
+    problem: str = ""  # the message without that member's name, if several members can share one finding
+
+    def name_member(self, member: str) -> Finding:
+        """Put the name of a member before the message."""
+        return replace(self, message=f"{member}: {self.message}", member=member, problem=self.message)
 
 
 def join_names(names: Iterable[str]) -> str:

@@ -113,7 +113,7 @@ def diagnose_learners(case: DiagnosisContext) -> Iterator[Finding]:
             state = "it has started, so a person or an installer may be adding it"
             advice = advise("inspect", case.name, comment=f"if nobody is adding {name}, run", then=advice)
         evidence = f"no operation is adding it; {state}. While it is listed, no other member can be added or replaced"
-        yield Finding("learner", "WARN", f"{name} is a learner without a vote", evidence, advice)
+        yield Finding("learner", "WARN", f"{name} is a learner without a vote", evidence, advice, member=name)
 
 
 def find_former_size(case: DiagnosisContext) -> int:

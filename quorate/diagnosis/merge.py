@@ -1,61 +1,49 @@
 """Merge equal findings about several members into one."""
 
-import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from quorate.advice import Advice
+from quorate.cluster.outage_causes import OutageCause
 from quorate.diagnosis.finding import Finding
+from quorate.diagnosis.recovery_options import offer_cause_removal
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.inventory.fields import MEMBER_NAME
-
-MEMBER_PREFIX = re.compile(rf"^({MEMBER_NAME}): (.+)$", re.DOTALL)
 
 
-def merge_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+def merge_findings(findings: Iterable[Finding], causes: Sequence[OutageCause] = ()) -> tuple[Finding, ...]:
     """Merge findings, in the order of the first of each kind. The first member's command names the others."""
-    groups: dict[object, list[tuple[str, Finding]]] = {}
+    groups: dict[object, list[Finding]] = {}
     for number, finding in enumerate(findings):
-        member, text = split_member_prefix(finding.message)
-        alike = (finding.id, finding.level, text, finding.evidence) if member and not finding.ways else number
-        groups.setdefault(alike, []).append((member, finding))
-    return tuple(merge_finding_group(group) for group in groups.values())
+        alike = (finding.id, finding.level, finding.problem, finding.evidence) if finding.problem else number
+        groups.setdefault(alike, []).append(replace(finding, ways=merge_options(finding.ways, causes)))
+    return tuple(map(merge_finding_group, groups.values()))
 
 
-def merge_options(ways: Iterable[RecoveryOption]) -> tuple[RecoveryOption, ...]:
-    """Merge recovery options, such as `remove the cause: a: …` for several members."""
-    groups: dict[object, list[tuple[str, RecoveryOption]]] = {}
-    for number, way in enumerate(ways):
-        before, _, cause = way.what.partition(": ")
-        member, text = split_member_prefix(cause)
-        alike = (way.id, before, text, way.loses) if member and member == way.member else number
-        groups.setdefault(alike, []).append((member, way))
-    return tuple(merge_option_group(group) for group in groups.values())
-
-
-def split_member_prefix(text: str) -> tuple[str, str]:
-    """Split `a: its disk is full` into the member and the message."""
-    found = MEMBER_PREFIX.match(text)
-    return (found[1], found[2]) if found else ("", text)
-
-
-def merge_finding_group(group: list[tuple[str, Finding]]) -> Finding:
-    names, (first, *_) = [name for name, _ in group], [finding for _, finding in group]
-    if len(group) == 1:
-        return replace(first, ways=merge_options(first.ways)) if first.ways else first
-    message = f"{', '.join(names)}: {split_member_prefix(first.message)[1]}"
-    same = len({finding.advice for _, finding in group}) == 1
-    return replace(
-        first, message=message, advice=first.advice if same else add_other_members(first.advice, names[1:])
-    )
-
-
-def merge_option_group(group: list[tuple[str, RecoveryOption]]) -> RecoveryOption:
-    names, (first, *_) = [name for name, _ in group], [way for _, way in group]
+def merge_finding_group(group: list[Finding]) -> Finding:
+    first, names = group[0], [each.member for each in group]
     if len(group) == 1:
         return first
-    before, _, cause = first.what.partition(": ")
-    what = f"{before}: {', '.join(names)}: {split_member_prefix(cause)[1]}"
+    is_same_advice = len({each.advice for each in group}) == 1
+    advice = first.advice if is_same_advice else add_other_members(first.advice, names[1:])
+    return replace(first, message=f"{', '.join(names)}: {first.problem}", advice=advice, member="", problem="")
+
+
+def merge_options(ways: Iterable[RecoveryOption], causes: Sequence[OutageCause]) -> tuple[RecoveryOption, ...]:
+    """Merge the options that remove the same one of `causes` at several members."""
+    # The command of an option is left out, because it is replaced if a gate would refuse it.
+    cause_by_way = {replace(offer_cause_removal(each), command=""): each for each in causes}
+    groups: dict[object, list[tuple[RecoveryOption, OutageCause | None]]] = {}
+    for number, way in enumerate(ways):
+        cause = cause_by_way.get(replace(way, command="")) if not way.source else None
+        groups.setdefault((cause.what, way.loses) if cause else number, []).append((way, cause))
+    return tuple(map(merge_option_group, groups.values()))
+
+
+def merge_option_group(group: list[tuple[RecoveryOption, OutageCause | None]]) -> RecoveryOption:
+    (first, cause), names = group[0], [way.member for way, _ in group]
+    if cause is None or len(group) == 1:
+        return first
+    what = offer_cause_removal(replace(cause, member=", ".join(names))).what
     return replace(first, what=what, command=str(add_other_members(first.advice, names[1:])))
 
 

@@ -56,7 +56,7 @@ def diagnose_outage_causes(case: DiagnosisContext) -> Iterator[Finding]:
     )
     for cause in case.causes:
         if cause.id != NOT_MOUNTED:
-            yield Finding("cause-not-removed", "FAIL", str(cause), evidence, cause.advice)
+            yield Finding("cause-not-removed", "FAIL", cause.what, evidence, cause.advice).name_member(cause.member)
 
 
 def diagnose_missing_mounts(case: DiagnosisContext) -> Iterator[Finding]:
@@ -70,7 +70,8 @@ def diagnose_missing_mounts(case: DiagnosisContext) -> Iterator[Finding]:
             f"there are two states. Mounting the disk loses {cause.loses}. Keeping that database loses the writes "
             "that only the disk has. Do NOT restore or replace anything before you have chosen"
         )
-        yield Finding("not-mounted", "FAIL", str(cause), states if cause.loses else warning, cause.advice)
+        evidence = states if cause.loses else warning
+        yield Finding("not-mounted", "FAIL", cause.what, evidence, cause.advice).name_member(cause.member)
 
 
 def diagnose_impostor(case: DiagnosisContext) -> Iterator[Finding]:
@@ -194,7 +195,7 @@ def diagnose_void_claims(case: DiagnosisContext) -> Iterator[Finding]:
         )
         script = quote_script(format_void_claim_removal(path, node.void_claim))
         advice = Advice(f"{format_root_shell(case.settings, name)} {script}")
-        yield Finding("void-claim", "WARN", f"{name}: the claim on its node {defect}", evidence, advice)
+        yield Finding("void-claim", "WARN", f"the claim on its node {defect}", evidence, advice).name_member(name)
 
 
 def mark_claim_running(claimed: Finding, case: DiagnosisContext) -> Finding:
@@ -246,7 +247,9 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         if not (undecided or seen.reachable or seen.answering):
             look = look.with_comment("if all machines are gone for good, read", advise("page", "restore-lost-site"))
         facts, advice = (*facts, ("", warning)), way.advice if way else look
-        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice, ways, facts=facts)
+        yield Finding(
+            "majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice, ways, facts=facts, member=name
+        )
         return
     message, ways = f"quorum is lost: {answer}", find_recovery_options(case)
     if not missing:

@@ -88,7 +88,9 @@ def attach_remedies(case: DiagnosisContext, findings: list[Finding]) -> list[Fin
     def attach(finding: Finding) -> Finding:
         fitting = (each for each in remedies if finding.id in REMEDIES[each.fault][1])
         about = (
-            each for each in fitting if each.advice == finding.advice or finding.message.startswith(f"{each.member} ")
+            each
+            for each in fitting
+            if each.advice == finding.advice or (each.member and each.member == finding.member)
         )
         return replace(finding, remedy=next(about, None))
 

@@ -132,7 +132,7 @@ def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
                 evidence = "without a valid one the member cannot talk to other members or to clients"
                 path = problem.split()[0]
                 advice = certificate_expiry.advise_etcd_renewal(case, member.name, path, files[path])
-                yield Finding("certificate", "WARN", f"{member.name}: {problem}", evidence, advice)
+                yield Finding("certificate", "WARN", problem, evidence, advice).name_member(member.name)
 
 
 def diagnose_backup_age(newest: Manifest, now: datetime, allowed_s: float, take: Advice) -> Iterator[Finding]:
@@ -341,7 +341,7 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         findings = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in findings]
     findings = defer_to_missing_mounts(members, findings)
     ranked = sorted(findings, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
-    return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked])
+    return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked], members.causes)
 
 
 def collect_advice(case: DiagnosisContext) -> tuple[Finding, ...]:

@@ -2,10 +2,12 @@
 
 from pathlib import Path
 
-from quorate.advice import Advice, advise
+from quorate.advice import Advice, advise, decode_advice
+from quorate.cluster.outage_causes import OutageCause
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.merge import merge_findings, merge_options
+from quorate.diagnosis.recovery_options import offer_cause_removal
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.errors import NoAnswer
@@ -17,10 +19,10 @@ from tests.support.state_changes import build_state
 
 
 def expired(member: str, days: str = "1.0") -> Finding:
-    text = f"{member}: the certificate /pki/server.crt expired {days} days ago"
+    text = f"the certificate /pki/server.crt expired {days} days ago"
     return Finding(
         "cause-not-removed", "FAIL", text, "remove it first", Advice(f"ssh {member} renew", comment="then restart")
-    )
+    ).name_member(member)
 
 
 def test_equal_findings_of_several_nodes_are_merged() -> None:
@@ -31,28 +33,28 @@ def test_equal_findings_of_several_nodes_are_merged() -> None:
 
 def test_other_members_are_named_before_a_second_command() -> None:
     commands = {name: f"ssh {name} df -h  # free space, then: quorate inspect demo" for name in "ab"}
-    ways = [RecoveryOption("remove-cause", f"remove: {name}: full", "", commands[name], name) for name in "ab"]
-    (way,) = merge_options(ways)
+    causes = [OutageCause(name, "disk-full", "full", decode_advice(commands[name])) for name in "ab"]
+    (way,) = merge_options(map(offer_cause_removal, causes), causes)
     assert way.command == "ssh a df -h  # the same on b; free space, then: quorate inspect demo"
 
 
 def test_different_findings_stay_separate_and_ordered() -> None:
-    disk = Finding("disk-low", "WARN", "b: 3 GiB free", "etcd needs more", Advice("ssh b df -h"))
+    disk = Finding("disk-low", "WARN", "3 GiB free", "etcd needs more", Advice("ssh b df -h")).name_member("b")
     quorum = Finding("quorum-lost", "FAIL", "quorum is lost: 0 of 3 members answer", "", advise("restore", "demo"))
     found = merge_findings([quorum, expired("a"), disk, expired("b", "2.0"), quorum])
     assert [each.message.partition(":")[0] for each in found] == ["quorum is lost", "a", "b", "b", "quorum is lost"]
 
 
 def test_equal_recovery_options_of_several_nodes_are_merged() -> None:
-    ways = [
-        RecoveryOption("remove-cause", f"remove the cause: {name}: its disk is full", "nothing", f"ssh {name}", name)
-        for name in "abc"
-    ]
+    causes = [OutageCause(name, "disk-full", "its disk is full", Advice(f"ssh {name}")) for name in "abc"]
+    ways = list(map(offer_cause_removal, causes))
     backup = RecoveryOption("backup", "restore the newest backup: demo/1", "an hour", "quorate restore demo")
-    (cause, other) = merge_options([*ways, backup])
+    (cause, other) = merge_options([*ways, backup], causes)
     assert (cause.what, cause.command) == ("remove the cause: a, b, c: its disk is full", "ssh a  # the same on b, c")
     assert other == backup
-    (lost,) = merge_findings([Finding("quorum-lost", "FAIL", "quorum is lost", "", cause.advice, (*ways, backup))])
+    (lost,) = merge_findings(
+        [Finding("quorum-lost", "FAIL", "quorum is lost", "", cause.advice, (*ways, backup))], causes
+    )
     assert lost.ways == (cause, backup)
 
 

@@ -103,4 +103,5 @@ def build_finding(context: DiagnosisContext, entry: OpenRegression, difference: 
         f"since {entry.operation}{'; it cannot be seen now' if is_unknown else ''}; "
         f"if it is meant to stay so: `quorate accept {entry.operation}`"
     )
-    return Finding("worse", "WARN", regression.message, evidence, regression.advice)
+    finding = Finding("worse", "WARN", regression.problem, evidence, regression.advice)
+    return finding.name_member(regression.node) if regression.node else finding
