@@ -325,4 +325,4 @@ def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
         way = by_member.get(name)
         advice = way.advice if way else case.advise_on_node(name, case.process.format_log_command())
         message, ways = f"{name} is lost, the quorum holds", (way,) if way else ()
-        yield Finding("member-lost", "FAIL", message, f"{instead}. {warning}", advice, ways, facts=facts)
+        yield Finding("member-lost", "FAIL", message, f"{instead}. {warning}", advice, ways, facts=facts, member=name)

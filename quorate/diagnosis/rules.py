@@ -341,7 +341,8 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         findings = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in findings]
     findings = defer_to_missing_mounts(members, findings)
     ranked = sorted(findings, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
-    return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked], members.causes)
+    causes = members.causes if any(each.ways for each in ranked) else ()
+    return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked], causes)
 
 
 def collect_advice(case: DiagnosisContext) -> tuple[Finding, ...]:
