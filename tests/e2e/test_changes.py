@@ -17,10 +17,10 @@ from tests.support.etcd_processes import run_etcd
 from tests.support.waiting import wait_until
 from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
-from worker.runtime.daemon_status import read_status_file
 from worker.runtime.wiring import Wiring
 from worker.service.mistakes.undelete_sources import SourceSearch
 from worker.state.follower_states import read_follower_states
+from worker.state.state_files import read_json_object
 
 pytestmark = [pytest.mark.server, pytest.mark.long]
 APPLICATION = """set -e
@@ -71,7 +71,7 @@ def test_deleted_namespace_is_found_from_its_mark_and_the_next_backup_proves_the
             health = json.loads(product.run("inspect", "demo", "-o", "json").stdout)
             assert health["rpo_now"]["most_s"] <= health["change_log"]["behind_s"] + 0.001
             assert not [each for each in health["findings"] if each["id"].startswith("log-")]
-            url = f"http://{read_status_file(product.state / 'daemon.json')['metrics']}/metrics"
+            url = f"http://{read_json_object(product.state / 'daemon.json')['metrics']}/metrics"
             complete = ("quorate_log_complete_timestamp_seconds", (("cluster", "demo"),))
             wait_until(lambda: parse_metrics(scrape(url))[complete] > 0, poll_s=1.0)
         finally:

@@ -58,10 +58,10 @@ from worker.daemon.monitoring.metrics_server import MetricBoard, SavedCatalogueS
 from worker.daemon.monitoring.temporal_watch import measure_schedules
 from worker.daemon.process.health import DaemonReadiness
 from worker.runtime.credential_expiry import CredentialExpiry
-from worker.runtime.daemon_status import read_status_file
 from worker.runtime.wiring import Wiring
 from worker.service.inputs import make_operation_id
 from worker.state.operation_record import parse_start_time
+from worker.state.state_files import read_json_object
 
 pytestmark = pytest.mark.slow
 
@@ -496,10 +496,10 @@ def daemon(config: Path, state: Path, revision: int) -> dict[object, float]:
             [sys.executable, "-m", "worker", "--config", str(config), "up"], stdout=log, stderr=log, env=os.environ
         )
     try:
-        assert poll_until(lambda: "metrics" in read_status_file(state / "daemon.json"), 60), (
+        assert poll_until(lambda: "metrics" in read_json_object(state / "daemon.json"), 60), (
             state / "log"
         ).read_text()[-3000:]
-        address = f"http://{read_status_file(state / 'daemon.json')['metrics']}"
+        address = f"http://{read_json_object(state / 'daemon.json')['metrics']}"
         assert [scrape(f"{address}/{path}") for path in ("healthz", "readyz")] == ["ok\n", "ok\n"]
         url = f"{address}/metrics"
 

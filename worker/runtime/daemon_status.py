@@ -4,7 +4,6 @@ This module is separate from the daemon, so that commands need not load the daem
 """
 
 import fcntl
-import json
 import os
 import signal
 from collections.abc import Iterator
@@ -13,10 +12,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from activities.durable_files import replace_file
 from quorate.advice import advise
 from quorate.errors import Busy
 from worker.inventory_file import HasState, Settings
+from worker.state.state_files import read_json_object, write_json_file
 
 STATUS_FILE, LOCK_FILE, LOG_FILE = "daemon.json", "daemon.lock", "daemon.log"  # relative to the state directory
 RESTART_ADVICE = advise("down", comment="then", then=advise("up", "--detach"))
@@ -62,7 +61,7 @@ def lock_state_directory(settings: Settings) -> Iterator[None]:
             "config": str(settings.path),
             "ready": False,
         }
-        replace_file(settings.state / STATUS_FILE, json.dumps(record).encode())
+        write_json_file(settings.state / STATUS_FILE, record)
         try:
             yield
         finally:
@@ -122,16 +121,7 @@ def is_daemon_running(settings: HasState) -> bool:
 
 def read_daemon_record(settings: HasState) -> dict[str, object]:
     """Read what the daemon has published about itself, such as `pid` and `ready`."""
-    return read_status_file(settings.state / STATUS_FILE)
-
-
-def read_status_file(path: Path) -> dict[str, object]:
-    """Read a JSON object; empty if the file is missing or damaged."""
-    try:
-        record = json.loads(path.read_text())
-    except OSError, ValueError:
-        return {}
-    return record if isinstance(record, dict) else {}
+    return read_json_object(settings.state / STATUS_FILE)
 
 
 def write_ready(settings: Settings) -> None:
@@ -141,4 +131,4 @@ def write_ready(settings: Settings) -> None:
 
 def write_status(settings: Settings, **fields: object) -> None:
     record = {**read_daemon_record(settings), **fields}
-    replace_file(settings.state / STATUS_FILE, json.dumps(record).encode())
+    write_json_file(settings.state / STATUS_FILE, record)

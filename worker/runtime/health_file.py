@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from quorate.monitoring.obstacles import BackupObstacle, decode_obstacle, encode_obstacle
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
+from worker.state.state_files import read_json_object
 
 HEALTH_FILE = "daemon.health"  # relative to the state directory
 SIZE_BYTES = 16384
@@ -46,7 +47,7 @@ def open_health_file(settings: Settings) -> Iterator[Callable[[Iterable[BackupOb
 
 def read_daemon_obstacles(settings: Settings) -> tuple[BackupObstacle, ...]:
     """Return what the daemon of this state directory reports; nothing if none runs."""
-    health = daemon_status.read_status_file(settings.state / HEALTH_FILE)
+    health = read_json_object(settings.state / HEALTH_FILE)
     pid = daemon_status.read_daemon_record(settings).get("pid")
     match health:
         case {"at": float(at), "obstacles": list(rows)} if health.get("pid") == pid:

@@ -6,12 +6,12 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
-from activities.durable_files import append_to_file, replace_file
 from quorate.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.fields import join_some
 from worker.inventory_file import HasState, salvage_settings
-from worker.runtime.daemon_status import RESTART_ADVICE, get_log_path, is_daemon_running, read_status_file
+from worker.runtime.daemon_status import RESTART_ADVICE, get_log_path, is_daemon_running
+from worker.state.state_files import append_line, read_json_object, write_json_file
 
 STATUS_FILE, REQUEST_FILE, HISTORY_FILE = "inventory.json", "reload.json", "daemon.reloads.jsonl"
 APPLIED, UNCHANGED, WAITING, BROKEN, FAILED = "applied", "unchanged", "waiting", "broken", "failed"
@@ -60,28 +60,28 @@ class ReloadRequest:
 
 
 def write_inventory_status(state: Path, status: InventoryStatus) -> None:
-    replace_file(state / STATUS_FILE, json.dumps(asdict(status)).encode())
+    write_json_file(state / STATUS_FILE, asdict(status))
 
 
 def read_inventory_status(state: Path) -> InventoryStatus | None:
     """Read the status; None until the daemon has written one."""
     try:
-        return TypeAdapter(InventoryStatus).validate_python(read_status_file(state / STATUS_FILE))
+        return TypeAdapter(InventoryStatus).validate_python(read_json_object(state / STATUS_FILE))
     except ValidationError:
         return None
 
 
 def append_reload_record(state: Path, record: dict[str, object]) -> None:
-    append_to_file(state / HISTORY_FILE, f"{json.dumps(record, sort_keys=True)}\n".encode())
+    append_line(state / HISTORY_FILE, json.dumps(record, sort_keys=True))
 
 
 def write_reload_request(state: Path, request: ReloadRequest) -> None:
-    replace_file(state / REQUEST_FILE, json.dumps(asdict(request)).encode())
+    write_json_file(state / REQUEST_FILE, asdict(request))
 
 
 def read_reload_request(state: Path) -> ReloadRequest:
     """Read the last request; its id is empty if there has been none."""
-    record = read_status_file(state / REQUEST_FILE)
+    record = read_json_object(state / REQUEST_FILE)
     return ReloadRequest(str(record.get("id", "")), str(record.get("actor", "")))
 
 

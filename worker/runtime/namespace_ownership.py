@@ -1,14 +1,12 @@
 """Read and write which names of a Temporal namespace a state directory uses, and their owner."""
 
-import json
 import secrets
 from dataclasses import dataclass
 
-from activities.durable_files import replace_file
 from activities.path_checks import path_exists
 from quorate.schedule.temporal_names import ServerNames
 from worker.inventory_file import HasState, Settings
-from worker.runtime.daemon_status import read_status_file
+from worker.state.state_files import read_json_object, write_json_file
 
 OWNERSHIP_FILE = "namespace.json"
 SIGNING_KEY_FILE = "signing.key"  # created by the first daemon
@@ -24,7 +22,7 @@ class NamespaceOwnership:
 
 def read_recorded_ownership(settings: HasState) -> NamespaceOwnership | None:
     """Read the names that the last daemon used; None before the first one, or if its version knew no `id`."""
-    record = read_status_file(settings.state / OWNERSHIP_FILE)
+    record = read_json_object(settings.state / OWNERSHIP_FILE)
     return (
         NamespaceOwnership(str(record["owner"]), ServerNames(str(record.get("id", ""))))
         if "owner" in record
@@ -54,4 +52,4 @@ def prepare_ownership(settings: Settings) -> NamespaceOwnership:
 
 def write_ownership(settings: Settings, ownership: NamespaceOwnership) -> None:
     record = {"owner": ownership.owner, "id": ownership.names.inventory}
-    replace_file(settings.state / OWNERSHIP_FILE, json.dumps(record).encode())
+    write_json_file(settings.state / OWNERSHIP_FILE, record)

@@ -25,16 +25,7 @@ def find_regression_findings(wiring: Wiring, context: DiagnosisContext) -> tuple
     records = RegressionRecords(wiring.settings.operations, wiring.settings.state)
     if context.claim or context.frozen or not (regressions := select_due(records.list_open(context.name), context)):
         return ()
-    return review_regressions(build_observer(wiring), records, context, regressions)
-
-
-def build_observer(wiring: Wiring) -> ClusterObserver:
-    from activities.cluster.cluster_observer import ClusterObserver
-    from activities.cluster.tunnels import ForwardedApis
-
-    return ClusterObserver(
-        wiring.hosts, ForwardedApis(wiring.kube_apis, wiring.hosts), wiring.certificate_reader, wiring.links
-    )
+    return review_regressions(wiring.observer, records, context, regressions)
 
 
 def select_due(regressions: tuple[OpenRegression, ...], context: DiagnosisContext) -> tuple[OpenRegression, ...]:

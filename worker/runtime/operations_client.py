@@ -69,6 +69,7 @@ from worker.runtime.temporal_connection import (
 )
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
 from worker.state import state_disk
+from worker.state.state_files import read_json_object
 from workflows.timeouts import describe_failure
 
 if TYPE_CHECKING:
@@ -103,7 +104,7 @@ def build_no_daemon_error(settings: Settings) -> NoDaemon:
 def get_server_address(settings: Settings) -> str:
     """Return the address in the inventory, or that of the server that the daemon started last."""
     return settings.inventory.temporal.address or str(
-        daemon_status.read_status_file(settings.state / "temporal.json").get("address", "")
+        read_json_object(settings.state / "temporal.json").get("address", "")
     )
 
 

@@ -1,14 +1,13 @@
 """The record of work that a process does itself, without a workflow."""
 
-import json
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from activities.durable_files import replace_file
 from activities.path_checks import path_exists
 from quorate.errors import Failed, QuorateError
+from worker.state.state_files import write_json_file
 
 if TYPE_CHECKING:
     from activities.adapters.local.audit_files import FileJournals
@@ -33,5 +32,5 @@ def seal_outcome(
         directory = root / operation
         if path_exists(directory):
             record = {**fields, **failure, "operation": operation, "outcome": outcome}
-            replace_file(directory / "outcome.json", json.dumps(record).encode())
+            write_json_file(directory / "outcome.json", record)
             journals.at(operation).seal()

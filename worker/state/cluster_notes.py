@@ -4,9 +4,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import TypeAdapter
 
 from activities.durable_files import remove_file, replace_file
+from worker.state.state_files import read_state_file
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,10 +19,7 @@ class ClusterNotes[T]:
     adapter: TypeAdapter[T]
 
     def read(self, cluster: str) -> T | None:
-        try:
-            return self.adapter.validate_json(self._get_path(cluster).read_bytes())
-        except OSError, ValidationError:
-            return None
+        return read_state_file(self._get_path(cluster), self.adapter)
 
     def write(self, cluster: str, note: T | None) -> None:
         """Replace the file, or remove it if `note` is None."""

@@ -6,6 +6,7 @@ from pathlib import Path
 from pydantic import TypeAdapter
 
 from quorate.continuous.follower_state import FollowerState
+from worker.state.state_files import read_state_file
 
 FOLLOWERS_FILE = "followers.json"
 STATES_FORMAT = TypeAdapter(tuple[FollowerState, ...])
@@ -13,10 +14,7 @@ STATES_FORMAT = TypeAdapter(tuple[FollowerState, ...])
 
 def read_follower_states(state: Path) -> dict[str, FollowerState]:
     """Read the last published states, by cluster. A file that is missing or damaged has none."""
-    try:
-        return {each.cluster: each for each in STATES_FORMAT.validate_json((state / FOLLOWERS_FILE).read_bytes())}
-    except OSError, ValueError:
-        return {}
+    return {each.cluster: each for each in read_state_file(state / FOLLOWERS_FILE, STATES_FORMAT) or ()}
 
 
 def write_follower_states(state: Path, states: Iterable[FollowerState]) -> None:

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from quorate.report.audit_acts import read_audit_records
-from worker.state.left_out_records import read_json_object
 from worker.state.record_names import list_record_names
+from worker.state.state_files import read_json_object
 
 
 def read_init_copies(operations: Path) -> dict[str, dict[str, str]]:

@@ -1,6 +1,5 @@
 """Read from the records of operations which members restores have left out."""
 
-import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -18,6 +17,7 @@ from quorate.engine.runbook import Outcome
 from quorate.runbooks import find_runbook
 from worker.state.operation_record import parse_turn, read_operation_cluster
 from worker.state.record_names import RecordNames
+from worker.state.state_files import read_json_object
 
 LEFT_OUT_TEXT = re.compile(r'"without":\["|"first_member":\{')  # in a plan that may leave a member out
 START_TEXT = '"step":"start"'  # text in the audit trail from the point of no return on
@@ -125,12 +125,3 @@ def read_last_outcome(directory: Path) -> dict[str, Any]:
 
 def has_started_etcd(directory: Path) -> bool:
     return any(START_TEXT in path.read_text(errors="replace") for path in directory.glob("audit/*.jsonl"))
-
-
-def read_json_object(path: Path) -> dict[str, Any]:
-    """Read a JSON object; empty if the file is missing or unreadable."""
-    try:
-        data = json.loads(path.read_text(errors="replace"))
-    except OSError, ValueError:
-        return {}
-    return data if isinstance(data, dict) else {}

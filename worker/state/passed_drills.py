@@ -5,15 +5,15 @@ from contextlib import suppress
 from pathlib import Path
 
 from quorate.drill.coverage import PASSING_VERDICTS
-from worker.state.operation_record import OperationRecord, read_operation_cluster
+from worker.state.operation_record import read_operation_cluster
+from worker.state.state_files import read_json_object
 
 
 def list_drilled_clusters(operations: Path) -> Iterator[str]:
     """Yield the cluster of each such drill. An unreadable record proves nothing, and is skipped."""
     for path in operations.glob("drill-*/outcome.json"):
         with suppress(OSError):
-            files = {path.name: path.read_text(errors="replace")}
-            outcome = OperationRecord(path.parent.name, str(path.parent), files).parse_json_file(path.name) or {}
+            outcome = read_json_object(path)
             has_restored = any(str(each).startswith("restore-") for each in outcome.get("operations") or ())
             if has_restored and outcome.get("outcome") in PASSING_VERDICTS:
                 yield read_operation_cluster(path.parent)

@@ -12,6 +12,7 @@ from quorate.engine.record_layout import ADMISSION_FILE
 from quorate.engine.runbook import Outcome
 from quorate.errors import CommandFailed, Corrupt, DidNotConverge, Failed, QuorateError
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
+from worker.state.state_files import read_state_file
 
 RECENT_S = 6 * 3600.0
 READING_STEPS = frozenset({"replay", "take"})
@@ -23,11 +24,9 @@ OWN_DATA_ERROR_KINDS = frozenset({Corrupt.kind, DidNotConverge.kind})  # there, 
 def has_restored_id(root: Path, operation: str, cluster_id: str) -> bool:
     """Tell whether a record of this machine confirms that a restore has made this cluster id."""
     directory = root / Path(operation).name
-    for path in (*directory.glob("outcome*.json"), directory / ADMISSION_FILE):
-        with suppress(OSError, ValueError):
-            if get_type_adapter(OperationResult).validate_json(path.read_bytes()).cluster_id == cluster_id:
-                return True
-    return False
+    paths = (*directory.glob("outcome*.json"), directory / ADMISSION_FILE)
+    results = (read_state_file(path, get_type_adapter(OperationResult)) for path in paths)
+    return any(each and each.cluster_id == cluster_id for each in results)
 
 
 def read_failed_restores(root: Path, cluster: str, now: float) -> Iterator[FailedRestore]:

@@ -1,21 +1,20 @@
 """Read from the records of operations which nodes have had a cluster's data, and note those that are settled."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
 
-from activities.durable_files import append_to_file, make_private_directory
 from activities.path_checks import path_exists
 from quorate.diagnosis.kept_data import RecordedNode, is_overdue, select_last_records
 from quorate.engine.runbook import Outcome
 from quorate.inventory.machines import OwnSsh
 from quorate.inventory.models import Inventory
-from worker.state.left_out_records import read_json_object, read_outcome_name
+from worker.state.left_out_records import read_outcome_name
 from worker.state.operation_record import parse_start_time, read_operation_cluster
 from worker.state.record_names import list_record_names
+from worker.state.state_files import append_line, read_json_object, read_lines
 
 DATA_OPERATIONS = ("restore-", "replace-member-", "scale-", "migrate-")  # they move data, or remove members
 REMOVE_VERB = "members.retire"
@@ -59,13 +58,10 @@ class RecordedNodes:
     def settle(self, nodes: Iterable[RecordedNode]) -> None:
         """OSError if the state directory cannot be written."""
         for node in nodes:
-            make_private_directory(self.state / SETTLED_DIRECTORY)
-            append_to_file(self.state / SETTLED_DIRECTORY / node.operation, f"{node.key}\n".encode())
+            append_line(self.state / SETTLED_DIRECTORY / node.operation, node.key)
 
     def _is_settled(self, node: RecordedNode) -> bool:
-        with suppress(OSError):
-            return node.key in (self.state / SETTLED_DIRECTORY / node.operation).read_text().splitlines()
-        return False
+        return node.key in read_lines(self.state / SETTLED_DIRECTORY / node.operation)
 
 
 def read_nodes(directory: Path) -> tuple[RecordedNode, ...]:

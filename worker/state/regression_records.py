@@ -2,14 +2,12 @@
 
 import json
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
 from pydantic import ValidationError
 
-from activities.durable_files import append_to_file, make_private_directory
 from quorate.comparison.descriptions import Regression
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_lock import Lock, get_lock
@@ -17,6 +15,7 @@ from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.record_layout import CLUSTER_FILE
 from quorate.engine.runbook import Outcome
 from worker.state.record_names import list_record_names
+from worker.state.state_files import append_line, read_lines
 
 CLOSED_DIRECTORY = "regressions"  # in the state directory; a file for each operation, a line for each closed entry
 LIST_BEGINNINGS = ('"worse":[{', '"starting":[{')  # text in an outcome, which is canonical JSON
@@ -59,16 +58,13 @@ class RegressionRecords:
             recorded = read_regressions(self.operations / operation)
         except OSError:
             return ()  # it has not ended yet
-        closed_lines: list[str] = []
-        with suppress(OSError):
-            closed_lines = (self.state / CLOSED_DIRECTORY / operation).read_text().splitlines() if recorded else []
+        closed_lines = read_lines(self.state / CLOSED_DIRECTORY / operation) if recorded else []
         return tuple(each for each in recorded if each.line not in closed_lines)
 
     def close(self, regressions: Iterable[OpenRegression]) -> None:
         """Record that these regressions are mended or accepted; OSError if the state directory cannot be written."""
         for regression in regressions:
-            make_private_directory(self.state / CLOSED_DIRECTORY)
-            append_to_file(self.state / CLOSED_DIRECTORY / regression.operation, f"{regression.line}\n".encode())
+            append_line(self.state / CLOSED_DIRECTORY / regression.operation, regression.line)
 
 
 @cache

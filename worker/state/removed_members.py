@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import TypeAdapter
 
 from activities.durable_files import replace_file
 from quorate.engine.approved_plan import Step
@@ -18,6 +18,7 @@ from quorate.inventory.models import Inventory
 from quorate.restore.removed_members import RemovedMember, select_listed
 from quorate.runbooks import find_runbook, get_runbook
 from worker.state.operation_record import parse_turn
+from worker.state.state_files import read_state_file
 
 NOTE_FILE = "removed-members.json"
 Notes = dict[str, tuple[RemovedMember, ...]]  # by cluster
@@ -65,10 +66,7 @@ class RemovedMemberNotes:
                 notes[name] = select_listed(inventory.clusters[name], notes[name])
 
     def _load_notes(self) -> Notes:
-        try:
-            return NOTES_ADAPTER.validate_json((self.state / NOTE_FILE).read_bytes())
-        except OSError, ValidationError:
-            return {}
+        return read_state_file(self.state / NOTE_FILE, NOTES_ADAPTER) or {}
 
     @contextmanager
     def _edit_notes(self) -> Iterator[Notes]:

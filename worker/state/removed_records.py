@@ -4,7 +4,7 @@ import json
 from collections import Counter
 from pathlib import Path
 
-from activities.durable_files import replace_file
+from worker.state.state_files import write_json_file
 
 REMOVED_FILE = "removed-records.json"  # relative to the state directory
 RunCounts = Counter[tuple[str, str, str]]  # by cluster, kind and outcome
@@ -20,4 +20,4 @@ def read_removed_counts(state: Path) -> RunCounts:
 
 def add_removed_counts(state: Path, counts: RunCounts) -> None:
     total = read_removed_counts(state) + counts
-    replace_file(state / REMOVED_FILE, json.dumps([[*key, count] for key, count in sorted(total.items())]).encode())
+    write_json_file(state / REMOVED_FILE, [[*key, count] for key, count in sorted(total.items())])

@@ -12,7 +12,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.engine.operation_lock import Lock, get_lock
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.notifications import WHY_MAX, WORSE_OUTCOME, Notification
-from worker.runtime.open_regressions import START_S, build_observer, close_mended, select_due
+from worker.runtime.open_regressions import START_S, close_mended, select_due
 from worker.state.regression_records import OpenRegression, RegressionRecords
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ class LateStartWatch:
         state = self.wiring.surveyor.survey(run.cluster, cluster, store)
         context = DiagnosisContext(run.cluster, cluster, state, datetime.now(UTC))
         if state.has_quorum and not (context.claim or context.frozen):
-            unmended = close_mended(build_observer(self.wiring), records, context, select_due(starting, context))
+            unmended = close_mended(self.wiring.observer, records, context, select_due(starting, context))
             yield from build_late_start_notification(context, run, unmended.values())
 
 

@@ -10,7 +10,6 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from activities.durable_files import replace_file
 from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.daemon_settings import Webhook
 from quorate.monitoring.causes import Handling
@@ -22,6 +21,7 @@ from quorate.monitoring.notifications import (
     build_webhook_body,
 )
 from quorate.ports import SecretResolver, WebhookSender
+from worker.state.state_files import read_json_object, write_json_file
 
 OUTBOX_FILE = "notices.json"  # in the state directory
 GIVE_UP_AFTER_S = 86400.0  # older notifications are dropped
@@ -44,10 +44,7 @@ class NotificationOutbox:
     has_unsaved_changes: bool = False
 
     def __post_init__(self) -> None:
-        try:
-            self.receivers = dict(json.loads(self.path.read_text()))
-        except OSError, ValueError, TypeError:
-            self.receivers = {}
+        self.receivers = read_json_object(self.path)
 
     def list_pending(
         self, receiver: str, notifications: Iterable[Notification], now: float
@@ -90,7 +87,7 @@ class NotificationOutbox:
     def _save(self) -> None:
         self.has_unsaved_changes = True
         with suppress(OSError):  # the next use tries again
-            replace_file(self.path, json.dumps(self.receivers).encode())
+            write_json_file(self.path, self.receivers)
             self.has_unsaved_changes = False
 
 
