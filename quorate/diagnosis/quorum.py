@@ -247,9 +247,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         if not (undecided or seen.reachable or seen.answering):
             look = look.with_comment("if all machines are gone for good, read", advise("page", "restore-lost-site"))
         facts, advice = (*facts, ("", warning)), way.advice if way else look
-        yield Finding(
-            "majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice, ways, facts=facts, member=name
-        )
+        yield Finding("majority-unreachable", "FAIL", message, f"{evidence}; {warning}", advice, ways, facts=facts)
         return
     message, ways = f"quorum is lost: {answer}", find_recovery_options(case)
     if not missing:
