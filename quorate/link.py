@@ -47,6 +47,3 @@ class Link:
     def compute_window_bytes(self, least_bytes: int) -> int:
         """Return how much a sender may have on the way. A slow reader holds as much in its memory."""
         return max(least_bytes, min(WINDOW_BYTES_MAX, int(self.round_trip_s * WINDOW_RATE_BYTES_S)))
-
-
-LOCAL_LINK = Link()

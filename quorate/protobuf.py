@@ -6,8 +6,6 @@ The library `protobuf` reads such messages about as fast. But loading it takes 2
 
 from collections.abc import Iterator
 
-VARINT_BITS_MAX = 70  # ten bytes hold any 64-bit number
-
 
 def read_protobuf_integers(data: bytes) -> dict[int, int]:
     """Read the integers of a protobuf message by field number."""
@@ -30,8 +28,11 @@ def read_protobuf_fields(data: bytes, *, is_strict: bool = False) -> Iterator[tu
         if at + 1 < end and (tag := data[at]) < 0x80 and (value := data[at + 1]) < 0x80:  # the usual, fast case
             at += 2
         else:
-            tag, at = read_varint(data, at)
-            value, at = read_varint(data, at)
+            try:
+                tag, at = decode_varint(data, at)
+                value, at = decode_varint(data, at)
+            except IndexError:
+                break
         match tag & 7:
             case 0:
                 yield tag >> 3, value
@@ -47,16 +48,21 @@ def read_protobuf_fields(data: bytes, *, is_strict: bool = False) -> Iterator[tu
         raise ValueError("the protobuf message is cut off or damaged")
 
 
-def read_varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return a number and the position after it. If the number has no end, that position is beyond the data."""
-    value = shift = 0
-    while at < len(data) and shift < VARINT_BITS_MAX:
+def decode_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Return the number and the offset behind it. Raise IndexError if it does not end, or has more than 64 bits."""
+    number = data[at]
+    if number < 0x80:
+        return number, at + 1
+    number &= 0x7F
+    for shift in (7, 14, 21, 28, 35, 42, 49, 56):
+        at += 1
         byte = data[at]
-        value |= (byte & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-        if not byte & 0x80:
-            return value, at
-    return value, len(data) + 1
+        if byte < 0x80:
+            return number | byte << shift, at + 1
+        number |= (byte & 0x7F) << shift
+    if data[at + 1] != 1:
+        raise IndexError(at)
+    return number | 1 << 63, at + 2
 
 
 def encode_varint(number: int) -> bytes:

@@ -10,6 +10,7 @@ from activities.streams.encryption import decrypt_stream
 from quorate.advice import Advice, advise
 from quorate.backup.untrusted_backups import format_trust_line
 from quorate.errors import Denied, QuorateError, Refusal
+from quorate.text.quantities import format_count
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 
 if TYPE_CHECKING:
@@ -30,7 +31,7 @@ def check_encryption(cipher: Cipher, policy: Backup) -> str:
     ciphertext = cipher.encrypted((SAMPLE,), policy.recipients)
     assert b"".join(decrypt_stream(cipher, ciphertext, policy.recipients, policy.identities, "a test text")) == SAMPLE
     count = len(policy.recipients)
-    return f"backups are encrypted for {count} key{'s' if count > 1 else ''}, and this machine can decrypt them"
+    return f"backups are encrypted for {format_count(count, 'key')}, and this machine can decrypt them"
 
 
 def can_decrypt_sample(cipher: Cipher, ciphertext: bytes, identity: str) -> bool:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
@@ -17,6 +17,7 @@ from quorate.etcd.hash_comparison import list_outvoting_differences
 from quorate.etcd.heartbeats import count_heartbeats
 from quorate.ports import ObjectStore, StoredObject
 from quorate.text.released_strings import has_acceptance
+from quorate.text.times import format_compact_time, format_utc_minute
 
 SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE, MANIFEST_FILE = "snapshot.db.zst", "snapshot.db.zst.age", "manifest.json"
 BUNDLE_FILE = re.compile(r"^bundle(-\d+)?\.tar\.zst(\.age)?$")
@@ -358,7 +359,7 @@ class BackupIndex:
 
 
 def format_snapshot_directory(cluster: str, cluster_id: str, at: datetime, revision: int) -> str:
-    return f"{cluster}/{cluster_id}/{at.astimezone(UTC):%Y%m%dT%H%M%SZ}-{revision}"
+    return f"{cluster}/{cluster_id}/{format_compact_time(at)}-{revision}"
 
 
 def format_cluster_id(cluster_id: str) -> str:
@@ -485,7 +486,7 @@ def is_restore_outcome(key: str) -> bool:
 
 
 def describe_quarantine(at: datetime) -> str:
-    return f"it has been quarantined since {at:%Y-%m-%d %H:%M}Z, because its content was damaged"
+    return f"it has been quarantined since {format_utc_minute(at)}, because its content was damaged"
 
 
 def load_manifests(store: ObjectStore, cluster: str) -> tuple[Manifest, ...]:

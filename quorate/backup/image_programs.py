@@ -17,19 +17,20 @@ from pydantic import Field, ValidationError
 
 from quorate.audit import canonical_json
 from quorate.backup.catalogue import Manifest, NonNegativeCount, Sha256Hex, StoredModel, read_small_object
-from quorate.backup.pod_sources import API_SERVER_ROLE, ETCD_ROLE, PodSource
+from quorate.backup.pod_sources import PodSource
 from quorate.backup.restore_tools import list_object_sizes
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.errors import Archived, Corrupt, Missing
 from quorate.etcd.members import get_minor_version, parse_version
 from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.restore_tool import RestoreTool, get_image_tool_version, parse_image_version
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import KeySigner, ObjectStore
 from quorate.remote.command import Node
 
-ETCD, RESTORE_TOOL, API_SERVER = ETCD_ROLE, "restore tool", API_SERVER_ROLE  # the kinds of programs
+ETCD, RESTORE_TOOL, API_SERVER = ETCD_PROGRAM, "restore tool", API_SERVER_PROGRAM  # the kinds of programs
 PROGRAM_NAMESPACE = "quorate-program"
 RECORD_SUFFIX = ".signed"
 _IMAGE_LINE = re.compile(rb"""\bimage"?: *["']?([^\s"']*kube-apiserver[^\s"']*)""")

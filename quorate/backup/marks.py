@@ -8,15 +8,15 @@ is signed; `mark_signatures.py` decides where the signature matters.
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from datetime import MAXYEAR, UTC, datetime, timedelta
+from datetime import MAXYEAR, datetime, timedelta
 from enum import StrEnum
 
 from quorate.audit import canonical_json
 from quorate.backup.signers import sign_line
 from quorate.errors import AlreadyThere
 from quorate.ports import KeySigner, ObjectStore
+from quorate.text.times import format_compact_time, format_iso_time
 
-MARK_TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 FIRST_YEAR = 1970  # no clock shows an earlier one, and a year below 1000 is not written with four digits
 MARK_FORMAT = "quorate/mark/v1"
 MARK_NAMESPACE = "quorate-mark"
@@ -64,12 +64,12 @@ class MarkName:
 
     @property
     def key(self) -> str:
-        return f"{self.directory}/marks/{self.at.astimezone(UTC):{MARK_TIME_FORMAT}}-{self.kind}"
+        return f"{self.directory}/marks/{format_compact_time(self.at)}-{self.kind}"
 
     @property
     def signed_fields(self) -> dict[str, str]:
         """The fields of the content that repeat the key, so that the signature covers it."""
-        at = f"{self.at.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+        at = format_iso_time(self.at)
         return {"format": MARK_FORMAT, "snapshot": self.directory, "kind": self.kind.value, "at": at}
 
 

@@ -13,6 +13,7 @@ from itertools import groupby, pairwise, takewhile
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
 from quorate.inventory.backup_policy import Retention
+from quorate.text.times import format_utc_minute
 
 PERIOD_FORMATS: Mapping[str, str] = {  # ISO weeks, so that no week is split at the new year
     "hourly": "%Y-%m-%d %H",
@@ -119,8 +120,8 @@ def find_future_backups(index: BackupIndex, now: datetime | None) -> Mapping[str
     """By id, why a backup dated in the future makes no older one removable: its clock or ours is wrong."""
     limit = now + CLOCK_AHEAD_MAX if now else datetime.max.replace(tzinfo=UTC)
     return {
-        each.id: f"{each.id} is dated {each.created_at:%Y-%m-%d %H:%M}Z, which is in the future: a clock is or was "
-        "wrong; until then it is kept and does not make other backups removable"
+        each.id: f"{each.id} is dated {format_utc_minute(each.created_at)}, which is in the future: a clock is "
+        "or was wrong; until then it is kept and does not make other backups removable"
         for each in index.manifests
         if each.created_at > limit
     }

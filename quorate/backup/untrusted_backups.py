@@ -10,6 +10,7 @@ from quorate.backup.catalogue import Manifest, age
 from quorate.backup.signers import describe_unlisted_signer, read_signer
 from quorate.inventory.writer import format_scalar
 from quorate.text.age import format_age
+from quorate.text.times import format_utc_minute
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +27,7 @@ class UntrustedBackup:
     def describe(self, now: float) -> str:
         """Give the id, the age and the reason. If the time is unknown, `now` is 0."""
         taken = self.manifest.created_at
-        when = f"{format_age(now - taken.timestamp())} old" if now else f"taken at {taken:%Y-%m-%d %H:%M}Z"
+        when = f"{format_age(now - taken.timestamp())} old" if now else f"taken at {format_utc_minute(taken)}"
         return f"{self.manifest.id}, {when}, does not count: {self.reason}"
 
     def describe_with_hint(self, now: float) -> str:

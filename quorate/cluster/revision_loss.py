@@ -14,6 +14,7 @@ from quorate.cluster.write_stop import find_last_service, find_write_stop
 from quorate.continuous.changes import Moment
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.etcd.data_loss import LossAccount, account_loss
+from quorate.text.quantities import format_count
 
 STEP_DOWN_S = 2.0  # twice the default election timeout
 
@@ -117,7 +118,7 @@ def describe_lost_revisions(seen: ClusterState, cluster_id: str, revision: int) 
     if not lost:
         return ""
     detail = f": the highest on record is {known}, the restored one is {revision}" if known - revision == lost else ""
-    return f"at least {lost} revision{'' if lost == 1 else 's'}{detail}"
+    return f"at least {format_count(lost, 'revision')}{detail}"
 
 
 def describe_later_restore(seen: ClusterState, cluster_id: str) -> tuple[str, ...]:

@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-from quorate.comparison.observations import Kind, Observation, format_time
+from quorate.comparison.observations import Kind, Observation
+from quorate.text.times import format_utc_time
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,5 +30,5 @@ class Announcement:
 
 def announce_certificate_end(node: str, path: str, *, old: float, new: float) -> Announcement:
     """Announce that the certificate in a file will end earlier. The times are seconds since 1970."""
-    loss = f"{node}: {path} will end on {format_time(new)}; the present one ends on {format_time(old)}"
-    return Announcement(Kind.CERTIFICATE, node, path, format_time(new), loss)
+    loss = f"{node}: {path} will end on {format_utc_time(new)}; the present one ends on {format_utc_time(old)}"
+    return Announcement(Kind.CERTIFICATE, node, path, format_utc_time(new), loss)

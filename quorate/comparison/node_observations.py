@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 
-from quorate.comparison.observations import MISSING, RUNNING, STARTING, Gap, Kind, Look, Observation, format_time
+from quorate.comparison.observations import MISSING, RUNNING, STARTING, Gap, Kind, Look, Observation
 from quorate.etcd.space_usage import DEFAULT_QUOTA_BYTES
 from quorate.inventory.models import Cluster
 from quorate.node.facts.certificates import Certificate
@@ -13,6 +13,7 @@ from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT
 from quorate.node.facts.running_services import RunningServices
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
+from quorate.text.times import format_utc_time
 
 # These read their own certificate and key again at each handshake, but their authorities only when they start.
 REREADING_PROGRAMS = (ETCD_PROGRAM, API_SERVER_PROGRAM)
@@ -103,7 +104,7 @@ def observe_certificates(node: str, state: NodeState, certificates: NodeCertific
     for path, found in certificates.items():
         if found:
             ends = max(each.not_after for each in found) if found[0].authority else found[0].not_after
-            yield Observation(Kind.CERTIFICATE, node, path, format_time(ends))
+            yield Observation(Kind.CERTIFICATE, node, path, format_utc_time(ends))
     yield from (Observation(Kind.CERTIFICATE, node, path, MISSING) for path in state.signs.absent)
 
 

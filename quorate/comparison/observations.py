@@ -2,10 +2,9 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from enum import StrEnum
 
-TIME_FORMAT = "%Y-%m-%d %H:%M:%SZ"
 RUNNING, STARTING, STOPPED, MISSING = "running", "starting", "stopped", "missing"
 NOT_READY, NO_SECRETS, SERVING = "not ready", "unable to read a Secret", "ready"
 API_STATES = (NOT_READY, STARTING, NO_SECRETS, SERVING)  # from the worst to the best
@@ -19,7 +18,7 @@ class Kind(StrEnum):
     POD = "pod"  # the same for a pod that Kubernetes may move or end
     FILE_USER = "file-user"  # the unit or pod of a process that uses `path`; a fingerprint of that file
     API_SERVER = "api-server"  # its URL; one of API_STATES
-    CERTIFICATE = "certificate"  # its file; its end in TIME_FORMAT, or MISSING
+    CERTIFICATE = "certificate"  # its file; its end in UTC, or MISSING
     QUOTA = "quota"  # etcd's unit or manifest; bytes
     LABEL = "label"  # its key; its value
     TAINTS = "taints"  # the Node; all its taints as `kubectl taint` takes them, with spaces between them
@@ -81,10 +80,6 @@ def merge_looks(looks: Iterable[Look]) -> Look:
         tuple(each for part in parts for each in part.observations),
         tuple(each for part in parts for each in part.gaps),
     )
-
-
-def format_time(seconds: float) -> str:
-    return datetime.fromtimestamp(seconds, UTC).strftime(TIME_FORMAT)
 
 
 def parse_time(text: str) -> float:

@@ -8,7 +8,7 @@ from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.object_keys import NAMESPACES, decode_key, format_object_key, name_key
 from quorate.continuous.versions import Version
 from quorate.etcd.key_ranges import find_common_prefix
-from quorate.text.quantities import format_seconds
+from quorate.text.quantities import format_count, format_seconds
 
 GROUPS_SHOWN = 6
 NAMES_SHOWN, ACTION_NAMES_SHOWN, WRITTEN_NAMES_SHOWN = 3, 4, 20
@@ -17,7 +17,7 @@ NAMES_SHOWN, ACTION_NAMES_SHOWN, WRITTEN_NAMES_SHOWN = 3, 4, 20
 def describe_burst(burst: Burst) -> str:
     """`deleted namespace shop: 143 objects in 6 s`, `wrote 3 keys under /app/`."""
     place, duration_s = burst.place, burst.ended_at - burst.began_at
-    amount = f"{burst.total} {'object' if place.prefix is None else 'key'}{'' if burst.total == 1 else 's'}"
+    amount = format_count(burst.total, "object" if place.prefix is None else "key")
     span = f" in {format_seconds(duration_s)}" if duration_s >= 1 else ""
     if place.action is BurstAction.NAMESPACE_DELETED:
         verb = "deleted" if burst.is_finished else "began to delete"
@@ -55,7 +55,7 @@ def describe_deletion(burst: Burst) -> str:
     """`deleted deployments/web, secrets/db and 3 more`, `deleted namespace shop, with 36 objects`."""
     if burst.place.action is BurstAction.NAMESPACE_DELETED:
         verb = "deleted" if burst.is_finished else "began to delete"
-        return f"{verb} namespace {burst.place.namespace}, with {burst.total} object{'s' * (burst.total != 1)}"
+        return f"{verb} namespace {burst.place.namespace}, with {format_count(burst.total, 'object')}"
     if burst.place.is_bulk:
         return describe_burst(burst)
     first = [key for key in burst.targets if key not in burst.routine] or list(burst.targets or burst.keys)

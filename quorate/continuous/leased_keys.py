@@ -14,6 +14,7 @@ from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.etcd.own_keys import OWN_PREFIX
 from quorate.kubernetes.storage_names import REGISTRY_PREFIX
 from quorate.text.control_characters import show_on_one_line
+from quorate.text.quantities import join_first
 
 NAMES_MAX, NAME_LENGTH_MAX = 5, 200
 LOCKS_ADVICE = "read `quorate page locks` first"
@@ -77,8 +78,7 @@ class LeasedKeyTally:
 
 
 def name_keys(keys: list[str]) -> str:
-    names = [show_on_one_line(each[:NAME_LENGTH_MAX]) for each in keys[:NAMES_MAX]]
-    return ", ".join(names) + (f" and {len(keys) - NAMES_MAX} more" if len(keys) > NAMES_MAX else "")
+    return join_first([show_on_one_line(each[:NAME_LENGTH_MAX]) for each in keys], NAMES_MAX)
 
 
 def describe_unknown_leases(after_revision: int = 0) -> str:

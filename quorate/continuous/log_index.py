@@ -6,13 +6,13 @@ Chains are ordered by their number, because a clock may be wrong.
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from functools import cached_property
 from itertools import pairwise
 
 from quorate.backup.catalogue import Manifest
 from quorate.continuous.log_records import InferredBeginning, LogRecord, get_chain_number
 from quorate.continuous.segment import SegmentName
+from quorate.text.times import format_utc_time
 
 BACKUP_TIME_ERROR_S = 1.0  # the time in a manifest may lack its fraction of a second
 
@@ -29,8 +29,8 @@ class Gap:
     reason: str
 
     def describe(self) -> str:
-        end = f" until revision {self.next_revision} ({format_log_time(self.until)})" if self.next_revision else ""
-        start = f"revision {self.after_revision} ({format_log_time(self.since)})"
+        end = f" until revision {self.next_revision} ({format_utc_time(self.until)})" if self.next_revision else ""
+        start = f"revision {self.after_revision} ({format_utc_time(self.since)})"
         return f"the change log has a gap after {start}{end}: {self.reason}"
 
 
@@ -309,7 +309,3 @@ def select_cover(segments: Sequence[SegmentName], after: int) -> tuple[SegmentNa
             cover.append(best)
             after = best.last
     return tuple(cover)
-
-
-def format_log_time(at: float) -> str:
-    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%M:%S}Z"

@@ -6,10 +6,11 @@ from dataclasses import dataclass, field, replace
 from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, age, find_newest_backup, is_after_moment
 from quorate.continuous.changes import Moment, Transaction
-from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange, format_log_time
+from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.segment import SegmentName
 from quorate.errors import BadInput
+from quorate.text.times import format_utc_time
 
 EXACT_S = 5.0  # a revision whose two times are further apart has an interval and no time
 CLOSE_S = 300.0  # if a time occurs twice in the log, a place this close to it beats one that a jump has passed over
@@ -71,8 +72,8 @@ class MomentFinder:
     def _choose_revision(self, revision: int, ranges: list[RestorableRange]) -> ResolvedMoment:
         if found := [each for each in ranges if each.first <= revision <= each.last]:
             notes = tuple(
-                f"The cluster also had a revision {revision} between {format_log_time(each.since)} and "
-                f"{format_log_time(each.until)}. This is the newer one; `--at` with a time chooses the other."
+                f"The cluster also had a revision {revision} between {format_utc_time(each.since)} and "
+                f"{format_utc_time(each.until)}. This is the newer one; `--at` with a time chooses the other."
                 for each in found[:-1]
                 if each.chain != found[-1].chain and revision != found[-1].first
             )
@@ -91,7 +92,7 @@ class MomentFinder:
         for chain in self.index.chains[self.index.chains.index(self._get_chain(found)) + 1 :]:
             if chain.find_segment(revision):
                 yield (
-                    f"The cluster had a revision {revision} again after {format_log_time(chain.beginning.at)}. "
+                    f"The cluster had a revision {revision} again after {format_utc_time(chain.beginning.at)}. "
                     "This is the older one; the newer one has other data, and needs another backup."
                 )
 
@@ -105,7 +106,7 @@ class MomentFinder:
         if not places:
             before = max((each for each in ranges if each.since <= at), key=lambda each: each.until, default=None)
             after = min((each for each in ranges if each.since > at), key=lambda each: each.since, default=None)
-            raise self._explain_unreachable(format_log_time(at), before, after)
+            raise self._explain_unreachable(format_utc_time(at), before, after)
         chosen = min(places, key=lambda each: max(CLOSE_S, at - each.moment.not_after))
         if (
             len(close := sorted({each.moment.revision for each in places if at - each.moment.not_after <= CLOSE_S}))
@@ -113,11 +114,11 @@ class MomentFinder:
         ):
             raise BadInput(
                 f"the daemon's clock has jumped, so the change log of {self.index.cluster} passes "
-                f"{format_log_time(at)} at the revisions {' and '.join(map(str, close))}. Name one with --revision",
+                f"{format_utc_time(at)} at the revisions {' and '.join(map(str, close))}. Name one with --revision",
                 next=advise_revision(self.index.cluster, close[-1], "the one with the most writes"),
             )
         notes = tuple(
-            f"The daemon's clock has jumped, so the change log passes {format_log_time(at)} more than once. "
+            f"The daemon's clock has jumped, so the change log passes {format_utc_time(at)} more than once. "
             f"The other place is `--revision {found.moment.revision}`."
             for found in places
             if found.moment.revision != chosen.moment.revision
@@ -141,14 +142,14 @@ class MomentFinder:
             if self._find_backup_after(found) or self._find_gap_after(found):
                 return None
             note = (
-                f"The change log ends at {format_log_time(found.until)} with revision {revision}. "
+                f"The change log ends at {format_utc_time(found.until)} with revision {revision}. "
                 "If the cluster was written to after that, these writes are not stored."
             )
         elif following and following.not_before < at and following.not_after - following.not_before > EXACT_S:
             note = (
-                f"The time of the writes between {format_log_time(following.not_before)} and "
-                f"{format_log_time(following.not_after)} is unknown. Revision {revision} is the last one that was "
-                f"surely written before {format_log_time(at)}."
+                f"The time of the writes between {format_utc_time(following.not_before)} and "
+                f"{format_utc_time(following.not_after)} is unknown. Revision {revision} is the last one that was "
+                f"surely written before {format_utc_time(at)}."
             )
         return self._build_moment(found, revision, (note,) if note else ())
 
@@ -186,9 +187,9 @@ class MomentFinder:
         else:
             reason = f"the change log ends with revision {before.last}"
         if before:
-            nearest.append(f"revision {before.last} ({format_log_time(before.until)})")
+            nearest.append(f"revision {before.last} ({format_utc_time(before.until)})")
         if after:
-            nearest.append(f"revision {after.first} ({format_log_time(after.since)})")
+            nearest.append(f"revision {after.first} ({format_utc_time(after.since)})")
         elif before and (backup := self._find_backup_after(before)):
             nearest.append(f"the backup {backup.id}")
         problems = "".join(f" {each}." for each in list(self.index.problems.values())[:3])

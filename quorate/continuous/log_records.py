@@ -1,7 +1,7 @@
 """The small signed records beside the segments of a chain: its beginning, base and end, a quarantine, a proof."""
 
 import re
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
@@ -11,6 +11,7 @@ from quorate.backup.catalogue import HexId, NonNegativeCount, StoredModel
 from quorate.backup.signers import TrustedSigners
 from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, SegmentName, format_log_prefix
 from quorate.errors import Corrupt
+from quorate.text.times import format_compact_time
 
 RecordKind = Literal["begin", "base", "end", "quarantine", "proof"]
 RECORD_NAMESPACE = "quorate-log-record"
@@ -70,7 +71,7 @@ def infer_beginning(oldest: SegmentName) -> InferredBeginning:
 
 def format_chain_id(number: int, now: float, cluster_id: str) -> str:
     """Format the id of a chain. The number orders the chains of a cluster, because a clock may be wrong."""
-    return f"{number:06d}-{datetime.fromtimestamp(now, UTC):%Y%m%dT%H%M%SZ}-{cluster_id}"
+    return f"{number:06d}-{format_compact_time(now)}-{cluster_id}"
 
 
 def get_chain_number(chain: str) -> int:

@@ -16,6 +16,7 @@ from quorate.continuous.object_keys import parse_object_key
 from quorate.etcd.heartbeats import is_heartbeat_key
 from quorate.kubernetes.encryption import StorageKey, is_encrypted, parse_envelope
 from quorate.text.control_characters import show_on_one_line
+from quorate.text.quantities import format_count
 from quorate.text.times import format_utc_time
 
 LARGE_DELETION_KEYS, DELETIONS_SHOWN = 20, 3
@@ -67,7 +68,7 @@ class MomentWarnings:
             )
         if count := sum(self.granted_s.get(each) == SHORTEST_S for each in self.lease_by_key.values()):
             yield (
-                f"the lease of {count} key{'s' * (count > 1)} has {SHORTEST_S} s, as the change log notes for an "
+                f"the lease of {format_count(count, 'key')} has {SHORTEST_S} s, as the change log notes for an "
                 "unknown time; such a key may expire seconds after the restore"
             )
 

@@ -4,15 +4,15 @@ In the bucket `key`, the name of a record is 8 bytes of revision, `_`, 8 bytes o
 on a tombstone. Its value is a `mvccpb.KeyValue`. Sources in etcd: server/storage/mvcc/revision.go,
 api/mvccpb/kv.proto and server/lease/leasepb/lease.proto.
 
-The library `protobuf` copies each value, and does not tell its offset. It is as fast for a value of 2 kB, and takes
-three times as long for one of 100 kB. Every command that loads this module would also start 25 ms later.
+A snapshot has up to ten million records. With the same checks, the library `protobuf` takes 1.6 times as long to
+decode one of 2 kB, and 7 times as long for one of 100 kB, because it copies the value.
 """
 
 import re
 import struct
 
 from quorate.errors import Corrupt
-from quorate.protobuf import encode_varint
+from quorate.protobuf import decode_varint, encode_varint
 
 RECORD_NAME = struct.Struct(">QcQ")
 NAME_SEPARATOR, TOMBSTONE_MARK = b"_", b"t"
@@ -93,21 +93,21 @@ def decode_key_value(record: bytes) -> KeyValueFields:
     """Decode a record without copying its value. Raise Corrupt unless it has exactly the fields that etcd writes."""
     try:
         if record[0] == KEY_TAG:
-            key_bytes, at = _decode_varint(record, 1)
+            key_bytes, at = decode_varint(record, 1)
             key = record[at : at + key_bytes]
             at += key_bytes
             if at == len(record):
                 return key, 0, 0, 0, 0, at, at
-            create_revision, mod_at = _decode_varint(record, at + 1)
-            revision, version_at = _decode_varint(record, mod_at + 1)
-            version, start = _decode_varint(record, version_at + 1)
+            create_revision, mod_at = decode_varint(record, at + 1)
+            revision, version_at = decode_varint(record, mod_at + 1)
+            version, start = decode_varint(record, version_at + 1)
             has_tags = record[at] == CREATE_TAG and record[mod_at] == MOD_TAG and record[version_at] == VERSION_TAG
             value_bytes = lease = 0
             if start < len(record) and record[start] == VALUE_TAG:
-                value_bytes, start = _decode_varint(record, start + 1)
+                value_bytes, start = decode_varint(record, start + 1)
             end = stop = start + value_bytes
             if stop < len(record) and record[stop] == LEASE_TAG:
-                lease, end = _decode_varint(record, stop + 1)
+                lease, end = decode_varint(record, stop + 1)
             if has_tags and end == len(record):
                 return key, create_revision, revision, version, lease, start, stop
     except IndexError:
@@ -121,14 +121,14 @@ def read_key_traits(record: bytes) -> tuple[bytes, bool, bool]:
     It skips the long numbers, which take most of the time of `decode_key_value`.
     """
     try:
-        key_bytes, start = _decode_varint(record, 1)
+        key_bytes, start = decode_varint(record, 1)
         stop = start + key_bytes
         if record[0] == KEY_TAG:
             if stop == len(record):
                 return record[start:], False, False
             if found := NUMBERS_AFTER_KEY.match(record, stop):
                 version, value_bytes = found.groups()
-                end = found.end() + (_decode_varint(value_bytes, 0)[0] if value_bytes else 0)
+                end = found.end() + (decode_varint(value_bytes, 0)[0] if value_bytes else 0)
                 if end == len(record) or record[end] == LEASE_TAG:
                     return record[start:stop], version == b"\x01", end < len(record)
     except IndexError:
@@ -139,7 +139,7 @@ def read_key_traits(record: bytes) -> tuple[bytes, bool, bool]:
 def read_leading_key(record: bytes) -> bytes:
     """Return the key of a record whose other fields are not understood; empty if it does not begin with one."""
     try:
-        key_bytes, start = _decode_varint(record, 1)
+        key_bytes, start = decode_varint(record, 1)
     except IndexError:
         return b""
     return record[start : start + key_bytes] if record[0] == KEY_TAG else b""
@@ -151,20 +151,3 @@ def encode_lease_name(lease: int) -> bytes:
 
 def encode_lease(lease: int, granted_s: int) -> bytes:
     return b"\x08%b\x10%b" % (encode_varint(lease & UINT64_MASK), encode_varint(granted_s))
-
-
-def _decode_varint(data: bytes, at: int) -> tuple[int, int]:
-    """Return the number and the offset behind it. Raise IndexError if it does not end, or has more than 64 bits."""
-    number = data[at]
-    if number < 0x80:
-        return number, at + 1
-    number &= 0x7F
-    for shift in (7, 14, 21, 28, 35, 42, 49, 56):
-        at += 1
-        byte = data[at]
-        if byte < 0x80:
-            return number | byte << shift, at + 1
-        number |= (byte & 0x7F) << shift
-    if data[at + 1] != 1:
-        raise IndexError(at)
-    return number | 1 << 63, at + 2

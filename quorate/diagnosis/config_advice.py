@@ -11,6 +11,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.versions import get_etcd_versions
 from quorate.etcd.members import get_minor_version, parse_vendor_version
+from quorate.etcd.tunable_flags import DEFAULT_TIMEOUTS_MS, ELECTION_FLAG, HEARTBEAT_FLAG, is_zero_duration
 from quorate.node.facts import effective_flags
 from quorate.node.facts.flag_values import V2_FLAG, serves_v2_api
 from quorate.node.facts.probe import UnitState
@@ -61,7 +62,6 @@ DANGEROUS_FLAGS = {
     "force-new-cluster": "at every start the member removes all others and forms a cluster of its own",
     "unsafe-no-fsync": "etcd confirms writes before they are on disk: a power cut loses them",
 }
-HEARTBEAT_MS, ELECTION_MS = 100.0, 1000.0  # etcd's defaults
 ELECTION_FACTOR_MIN = 10.0  # minimum election timeout, in heartbeats and in round trips
 
 
@@ -179,8 +179,8 @@ def diagnose_election_timing(case: DiagnosisContext) -> Iterator[Finding]:
     """Check election timing. If it is too short, every pause of a disk or a network causes an election."""
     times = {
         name: ElectionTiming(
-            get_numeric_flag(unit, "heartbeat-interval", HEARTBEAT_MS),
-            get_numeric_flag(unit, "election-timeout", ELECTION_MS),
+            get_numeric_flag(unit, HEARTBEAT_FLAG, float(DEFAULT_TIMEOUTS_MS[HEARTBEAT_FLAG])),
+            get_numeric_flag(unit, ELECTION_FLAG, float(DEFAULT_TIMEOUTS_MS[ELECTION_FLAG])),
         )
         for name, unit in get_complete_units(case).items()
     }
@@ -251,11 +251,6 @@ def diagnose_compaction(case: DiagnosisContext) -> Iterator[Finding]:
             "inspect", case.name, comment="after you removed --etcd-compaction-interval from the API servers"
         )
         yield Finding("compaction-none", "NOTE", message, evidence, advice)
-
-
-def is_zero_duration(span: str) -> bool:
-    """Tell whether a duration is zero, such as `0`, `0s` or `0h0m0s`, which turns the feature off."""
-    return not span.strip("0hms")
 
 
 def get_api_server_flags(case: DiagnosisContext) -> dict[str, Mapping[str, str]]:

@@ -9,7 +9,6 @@ from quorate.cluster.data_source import find_member_source
 from quorate.cluster.history import find_foreign_members
 from quorate.cluster.late_answers import has_waited_long
 from quorate.continuous.follower_state import ChainEnd
-from quorate.continuous.log_index import format_log_time
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
@@ -26,6 +25,7 @@ from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.etcd.hash_comparison import DIFFERS_TEXT, describe_hashes, find_differing_members, has_hash_mismatch
 from quorate.restore.moments import MOMENT_OPTION
+from quorate.text.times import format_utc_time
 
 HISTORY_BREAKS = frozenset({"other-cluster", "lower-revision", "other-content"})  # causes of a gap in the log
 
@@ -133,7 +133,7 @@ def offer_moment_before_gap(case: DiagnosisContext) -> Iterator[RecoveryOption]:
         return
     if backup := find_backup_before_gap(case, gap):
         what = f"restore revision {gap.revision}, the last one before the gap in the change log"
-        loss = WriteLoss(f"after revision {gap.revision} (the gap was found at {format_log_time(gap.found_at)})")
+        loss = WriteLoss(f"after revision {gap.revision} (the gap was found at {format_utc_time(gap.found_at)})")
         advice = advise("restore", case.name, "--snapshot", backup.id, "--revision", str(gap.revision))
         yield build_restore_option(
             MOMENT_OPTION, what, RestoreSource("before the gap", loss, revision=gap.revision), advice

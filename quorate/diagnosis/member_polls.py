@@ -13,11 +13,9 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.quorum import count_answering_voters
 from quorate.errors import NoAnswer
-from quorate.etcd.members import EtcdStatus, compute_quorum
+from quorate.etcd.members import EtcdStatus, MemberStatuses, compute_quorum
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
-
-MemberStatuses = Mapping[str, EtcdStatus | NoAnswer]
 
 
 def fingerprint_members(statuses: MemberStatuses) -> int:

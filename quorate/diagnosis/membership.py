@@ -13,6 +13,7 @@ from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes, exclude_nod
 from quorate.diagnosis.snapshot_files import advise_own_file
 from quorate.etcd.membership import describe_deciding_zones, find_member_row, get_member_list
 from quorate.node.facts.flag_values import is_same_value
+from quorate.text.quantities import format_count
 
 
 def find_future_members(case: DiagnosisContext) -> tuple[str, ...]:
@@ -148,9 +149,9 @@ def diagnose_fewer_members(case: DiagnosisContext) -> Iterator[Finding]:
     if not (former and case.seen.has_quorum) or case.claim:
         return
     spare = (voters - 1) // 2
-    failures = f"only {spare} failure{'s' * (spare > 1)}" if spare else "no failure"
+    failures = f"only {format_count(spare, 'failure')}" if spare else "no failure"
     message = f"with {voters} of formerly {former} members, the cluster survives {failures}"
-    edit = f"write {former - voters} new machine{'s' * (former - voters > 1)} into the inventory, and run"
+    edit = f"write {format_count(former - voters, 'new machine')} into the inventory, and run"
     advice = advise("page", "scale", comment=edit, then=advise("hosts ls", case.name))
     yield Finding("fewer-members", "WARN", message, "a restore has left the other members out", advice)
 

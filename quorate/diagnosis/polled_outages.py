@@ -10,9 +10,9 @@ from quorate.backup.catalogue import Manifest
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.log_index import BACKUP_TIME_ERROR_S
 from quorate.diagnosis.finding import join_names
-from quorate.diagnosis.member_polls import MemberStatuses, is_quorum_surely_lost
+from quorate.diagnosis.member_polls import is_quorum_surely_lost
 from quorate.errors import NoAnswer
-from quorate.etcd.members import EtcdStatus, compute_quorum
+from quorate.etcd.members import EtcdStatus, MemberStatuses, compute_quorum
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.monitoring.notifications import (
     NO_QUORUM_OUTCOME,

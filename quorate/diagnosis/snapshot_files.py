@@ -1,7 +1,5 @@
 """Offer the snapshot files that were found on the nodes, or a file of the user, as ways to recover."""
 
-from datetime import UTC, datetime
-
 from quorate.advice import Advice, advise
 from quorate.backup.snapshot_file import FoundSnapshot
 from quorate.cluster.state import ClusterState
@@ -9,6 +7,7 @@ from quorate.engine.recovery_option import RecoveryOption, build_restore_option
 from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.text.quantities import format_size
+from quorate.text.times import format_utc_minute
 
 FOUND_FILE_OPTION, OWN_FILE_OPTION = "found-file", "own-file"
 OFFERED_FILES_MAX = 3
@@ -33,7 +32,7 @@ def offer_snapshot_files(cluster: str, seen: ClusterState, *, has_other_source: 
 
 
 def offer_found_file(cluster: str, file: FoundSnapshot) -> RecoveryOption:
-    modified = f"{datetime.fromtimestamp(file.modified_at, UTC):%Y-%m-%d %H:%M}Z"
+    modified = format_utc_minute(file.modified_at)
     what = f"restore the file {file.location}, which has {format_size(file.size_bytes)} and was modified {modified}"
     source = RestoreSource(f"a file dated {modified}", UNKNOWN_LOSS, modified_at=file.modified_at)
     advice = advise("restore", cluster, "--snapshot", str(file.location))

@@ -12,6 +12,7 @@ from quorate.errors import NotApproved
 from quorate.etcd.members import EtcdStatus
 from quorate.ports import SignatureVerifier
 from quorate.ssh_signatures import format_fingerprint, parse_signature
+from quorate.text.times import format_utc_minute
 
 UNSIGNED = "unsigned"
 
@@ -31,8 +32,8 @@ class Signer:
     def __str__(self) -> str:
         count, first, last = len(self.backups), self.backups[0].created_at, self.backups[-1].created_at
         if count == 1:
-            return f"{self.name}  1 backup of {last:%Y-%m-%d %H:%M}Z"
-        return f"{self.name}  {count} backups from {first:%Y-%m-%d %H:%M}Z to {last:%Y-%m-%d %H:%M}Z"
+            return f"{self.name}  1 backup of {format_utc_minute(last)}"
+        return f"{self.name}  {count} backups from {format_utc_minute(first)} to {format_utc_minute(last)}"
 
 
 def list_cluster_names(keys: Iterable[str]) -> tuple[str, ...]:

@@ -8,6 +8,7 @@ from quorate.errors import NoAnswer
 from quorate.etcd.hash_comparison import get_scan_limit_bytes
 from quorate.etcd.members import EtcdStatus, HashKV, compute_quorum
 from quorate.text.actor_names import is_automatic
+from quorate.text.quantities import format_count
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,9 +35,7 @@ def _check_quorum(id_: str, readings: ClusterReadings) -> Check:
     leaders = {each.leader for each in readings.answering.values() if each.leader}
     through = [name for name, why in readings.reads.items() if not why]
     good = len(leaders) == 1 and len(through) >= compute_quorum(len(readings.members))
-    seen = (
-        f"{len(leaders)} leader{'' if len(leaders) == 1 else 's'}, reads through {', '.join(through) or 'no member'}"
-    )
+    seen = f"{format_count(len(leaders), 'leader')}, reads through {', '.join(through) or 'no member'}"
     return Check(id_, "one leader, and linearizable reads through a majority", seen, good)
 
 

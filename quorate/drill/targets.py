@@ -14,6 +14,7 @@ from quorate.inventory.drill_policy import BUILT_IN_CHECKS
 from quorate.inventory.machines import Member
 from quorate.inventory.stores import Store
 from quorate.node.data.data_directory import NodeClaim
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.remote.command import build_node
 from quorate.runbooks.drill import AppliedFault, DrillRequest, DrillSituation, FaultInput
@@ -28,7 +29,7 @@ from quorate.scenario.fault import (
 from quorate.scenario.fields import Fault, Stage
 from quorate.scenario.reboot import RebootedMachine
 
-API_PROGRAM, ETCD_PROGRAM, PKI_PREFIX = "kube-apiserver", "etcd", f"{PKI_DIRECTORIES[0]}/"
+PKI_PREFIX = f"{PKI_DIRECTORIES[0]}/"
 UNREACHABLE_ENDPOINT = "127.0.0.1:9"  # the discard port: no connection is accepted there
 
 
@@ -130,7 +131,7 @@ def select_api_files(held: Iterable[str], flags: Mapping[str, Mapping[str, str]]
     etcd reads its certificates for every new connection, so it would stop serving without one of its own.
     """
     api_paths, etcds = (
-        set(list_flag_paths({program: flags.get(program, {})})) for program in (API_PROGRAM, ETCD_PROGRAM)
+        set(list_flag_paths({program: flags.get(program, {})})) for program in (API_SERVER_PROGRAM, ETCD_PROGRAM)
     )
     return tuple(
         sorted(each for each in held if each not in etcds and (each in api_paths or each.startswith(PKI_PREFIX)))

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.key_differences import KeyDifference, rank_difference
 from quorate.kubernetes.storage_names import ROUTINE_KINDS, name_object, name_resource
-
-COMPACTION_KEY = "compact_rev_key"  # API servers rewrite it at every compaction
+from quorate.text.quantities import format_count
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,12 +29,12 @@ def describe_changed_kinds(differences: Iterable[KeyDifference]) -> list[Describ
 def summarize_routine_changes(differences: Iterable[KeyDifference]) -> str:
     """Sum up events, leases and the like in one sentence. It is empty if none of them changed."""
     count = sum(each.gone + each.back + each.older for each in differences if is_routine(each))
-    records = "1 routine record" if count == 1 else f"{count} routine records"
+    records = format_count(count, "routine record")
     return f"{records} of Kubernetes, such as events and leases, also changed" if count else ""
 
 
 def is_routine(difference: KeyDifference) -> bool:
-    return difference.kind in (ROUTINE_KINDS if difference.in_kubernetes else (COMPACTION_KEY,))
+    return difference.kind in (ROUTINE_KINDS if difference.in_kubernetes else (KUBERNETES_KEY,))
 
 
 def name_subject(difference: KeyDifference) -> str:

@@ -8,7 +8,8 @@ FSYNC = "etcd_disk_wal_fsync_duration_seconds"
 COMMIT = "etcd_disk_backend_commit_duration_seconds"
 PEER = "etcd_network_peer_round_trip_time_seconds"
 BUCKET = re.compile(rf'^({FSYNC}|{COMMIT}|{PEER})_bucket{{(?:To="([0-9a-f]+)",)?le="([^"]+)"}} (\S+)$', re.MULTILINE)
-DATABASE_METRICS = ("etcd_server_quota_backend_bytes", "etcd_debugging_mvcc_compact_revision")
+QUOTA_METRIC = "etcd_server_quota_backend_bytes"
+DATABASE_METRICS = (QUOTA_METRIC, "etcd_debugging_mvcc_compact_revision")
 DATABASE_SAMPLE = re.compile(
     rf"\n({'|'.join(DATABASE_METRICS)}) ([0-9]{{1,20}}(?:\.[0-9]+)?(?:e\+[0-9]{{2}})?)$", re.MULTILINE
 )

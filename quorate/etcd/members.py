@@ -1,11 +1,11 @@
 """Status and identity of members, including ids that can be computed before etcd runs."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha1
 
 from quorate.digest_fields import Added, NotApproved
-from quorate.errors import Denied
+from quorate.errors import Denied, NoAnswer
 from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
@@ -53,6 +53,9 @@ class EtcdStatus:
     @property
     def leads(self) -> bool:
         return self.leader == self.member_id
+
+
+MemberStatuses = Mapping[str, EtcdStatus | NoAnswer]
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from quorate.etcd.members import parse_vendor_version
 QUOTA_FLAG, GATES_FLAG = "quota-backend-bytes", "feature-gates"
 RETENTION_FLAG, MODE_FLAG = "auto-compaction-retention", "auto-compaction-mode"
 HEARTBEAT_FLAG, ELECTION_FLAG = "heartbeat-interval", "election-timeout"
+DEFAULT_TIMEOUTS_MS = {HEARTBEAT_FLAG: "100", ELECTION_FLAG: "1000"}
 EXPERIMENTAL = "experimental-"
 RENAMED_IN, OLD_NAMES_GONE_IN = (3, 6, 0), (3, 7, 0)
 MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
@@ -59,6 +60,11 @@ def normalize_duration(text: str) -> str:
     if text != "0" and parse_amount(text, MILLISECONDS) >= 10**12:  # Go's durations end at 292 years
         raise ValueError(text)
     return "0s" if text == "0" else text
+
+
+def is_zero_duration(span: str) -> bool:
+    """Tell whether a duration is zero, such as `0`, `0s` or `0h0m0s`, which turns the feature off."""
+    return not span.strip("0hms")
 
 
 def normalize_retention(text: str) -> str:

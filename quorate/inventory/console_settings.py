@@ -6,6 +6,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
 
+from quorate.inventory.backup_policy import expand_switch
 from quorate.inventory.fields import Reference, StrictModel, check_absolute_path, check_listen_address, list_repeated
 from quorate.ssh_signatures import PASSKEY_TYPE, parse_public_key
 
@@ -155,14 +156,7 @@ class Console(StrictModel):
         return self
 
 
-def expand_console(value: object) -> object:
-    """Expand `on` to a console on loopback, and `off` to none."""
-    if value is True or value == "on":
-        return {}
-    return None if value is False or value == "off" else value
-
-
 ConsoleSetting = Annotated[
     Console | None,
-    BeforeValidator(expand_console, json_schema_input_type=Console | Literal["on", "off"] | bool | None),
+    BeforeValidator(expand_switch, json_schema_input_type=Console | Literal["on", "off"] | bool | None),
 ]

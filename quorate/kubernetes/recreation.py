@@ -22,7 +22,12 @@ from quorate.kubernetes.claim_volumes import (
 from quorate.kubernetes.kinds import KubeObject, ObjectSelector, get_group_kind
 from quorate.kubernetes.manifest_cleanup import clean_object, describe_cleanup
 from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
-from quorate.kubernetes.skipped_objects import DELETED_REASON, FINISHED_REASON, UNREAD_KINDS, SkipRules
+from quorate.kubernetes.skipped_objects import (
+    FINISHED_REASON,
+    TERMINATING_REASON,
+    UNREAD_KINDS,
+    SkipRules,
+)
 from quorate.kubernetes.written_fields import list_field_managers
 
 SECRET = ("", "Secret")
@@ -185,7 +190,7 @@ def plan_recreation(contents: NamespaceContents, wanted: tuple[ObjectSelector, .
         objects.append(build_recreated_object(each, manifest))
         changed += (make_remark(each, reason) for reason in reasons if reason)
     if contents.namespace and contents.namespace["metadata"].get("deletionTimestamp"):
-        changed.append(make_remark(contents.namespace, f"{DELETED_REASON}; use an earlier backup"))
+        changed.append(make_remark(contents.namespace, TERMINATING_REASON))
 
     needed = (definitions[kind] for kind in sorted(definitions.keys() & set(map(get_group_kind, kept))))
     claims = [each for each in kept if get_group_kind(each) == CLAIM]

@@ -12,6 +12,7 @@ CONTROLLER_REASON = "the controller of its owner creates it again"
 FINISHED_REASON = "it had finished and would run again"
 FINISHED_OWNER_REASON = "its owner had finished"
 DELETED_REASON = "it was being deleted when the backup was taken"
+TERMINATING_REASON = f"{DELETED_REASON}; use an earlier backup"  # of a namespace
 MANAGED_BY_LABEL = "endpointslice.kubernetes.io/managed-by"
 SLICE_CONTROLLERS = frozenset({"endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"})
 ACCOUNT_ANNOTATION = "kubernetes.io/service-account.name"

@@ -12,7 +12,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Any
 
 from pydantic_core import from_json
@@ -20,6 +20,7 @@ from pydantic_core import from_json
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.object_shapes import has_known_shape
 from quorate.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_message
+from quorate.text.times import format_iso_time
 
 PROTOBUF_PREFIX = b"k8s\x00"
 UNNAMED = "#"
@@ -89,7 +90,7 @@ def parse_json(data: bytes | str) -> Any:
 
 def decode_time(data: bytes) -> str | None:
     seconds = dict(read_protobuf_fields(data)).get(1)
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%SZ}" if isinstance(seconds, int) else None
+    return format_iso_time(seconds) if isinstance(seconds, int) else None
 
 
 def encode_time(text: str | None) -> bytes:

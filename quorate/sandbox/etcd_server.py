@@ -13,7 +13,7 @@ from quorate.inventory.machines import Sandbox
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import NodeClaim
 from quorate.node.data.free_space import compute_staging_bytes
-from quorate.node.data.incoming_file import IncomingFile
+from quorate.node.data.incoming_file import SAME_HASH_SCRIPT, IncomingFile
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.programs.transient_unit import build_unit_start
 from quorate.remote.command import NO_LOGIN, Command, Node, format_root_ssh, quote_script
@@ -77,7 +77,6 @@ p=$(systemctl show --property=MainPID --value "$1") && [ "$p" -gt 0 ] || {{ echo
 set -- "$p" "$2" "$3"; {PRIVATE_NETWORK_CHECK}
 nsenter --net="/proc/$1/ns/net" bash -c "$2" 2379 "$3"
 """
-_SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
 # The default is the command line. A line break in it would damage the unit when systemd reloads.
 UNIT_DESCRIPTION = "--description=Quorate sandbox"
 SANDBOX_UNIT_PROPERTIES = (
@@ -203,7 +202,7 @@ class SandboxTrial:
             f"--data-dir={self.part}",
         )
         return (
-            Command(("sh", "-c", _SAME, "same", self.snapshot, sha256), given=given),
+            Command(("sh", "-c", SAME_HASH_SCRIPT, "same", self.snapshot, sha256), given=given),
             Command(("rm", "-rf", self.part), given=given),
             Command(argv, given=given),
             Command(("rm", "-rf", self.arrivals, self.snapshot), given=(self.part,)),

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from quorate.advice import advise
 from quorate.backup.member_choice import is_corrupt
 from quorate.errors import NoAnswer, Refusal
-from quorate.etcd.members import EtcdStatus, EtcdTarget, compute_quorum
+from quorate.etcd.members import EtcdStatus, EtcdTarget, MemberStatuses, compute_quorum
 from quorate.node.data.free_space import MIB, compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
 from quorate.remote.guard import parse_claim_holder
@@ -38,8 +38,6 @@ fi
 [ -f "$3" ] && read -r claim <"$3" && echo "sandbox $claim"
 true
 """
-
-MemberStatuses = Mapping[str, EtcdStatus | NoAnswer]
 
 
 @dataclass(frozen=True, slots=True)

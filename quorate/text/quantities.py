@@ -1,6 +1,7 @@
 """Format counts, sizes and durations."""
 
 import math
+from collections.abc import Sequence
 
 lazy from humanize import naturalsize
 
@@ -8,6 +9,12 @@ lazy from humanize import naturalsize
 def format_count(count: int, noun: str) -> str:
     """`1 key`, `3 keys`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def join_first(names: Sequence[str], limit: int) -> str:
+    """`a, b and 7 more`."""
+    shown = ", ".join(names[:limit])
+    return f"{shown} and {len(names) - limit} more" if len(names) > limit else shown
 
 
 def format_size(count: float) -> str:

@@ -164,9 +164,26 @@ def _parse_hour(parts: re.Match[str]) -> int:
     return hour % 12 + (12 if parts["half"].lower() == "pm" else 0)
 
 
-def format_utc_time(seconds: float) -> str:
+def convert_to_utc(at: datetime | float) -> datetime:
+    return at.astimezone(UTC) if isinstance(at, datetime) else datetime.fromtimestamp(at, UTC)
+
+
+def format_utc_time(at: datetime | float) -> str:
     """Format a time as `2026-03-01 13:03:11Z`. `parse_past_time` reads it."""
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S}Z"
+    return f"{convert_to_utc(at):%Y-%m-%d %H:%M:%S}Z"
+
+
+def format_utc_minute(at: datetime | float) -> str:
+    return f"{convert_to_utc(at):%Y-%m-%d %H:%M}Z"
+
+
+def format_time_of_day(at: datetime | float) -> str:
+    return f"{convert_to_utc(at):%H:%M:%S}Z"
+
+
+def format_compact_time(at: datetime | float) -> str:
+    """Format a time as `20260301T130311Z`, for ids and the names of files."""
+    return f"{convert_to_utc(at):%Y%m%dT%H%M%S}Z"
 
 
 def format_zoned_time(seconds: float, zone: tzinfo | None = None) -> str:
@@ -177,6 +194,6 @@ def format_zoned_time(seconds: float, zone: tzinfo | None = None) -> str:
     return f"{local:%Y-%m-%d %H:%M:%S %Z} ({in_utc})" if local.utcoffset() else in_utc
 
 
-def format_iso_time(seconds: float) -> str:
+def format_iso_time(at: datetime | float) -> str:
     """Format a time as `2026-03-01T13:03:11Z`, which is one word of a command and means the same in every zone."""
-    return format_utc_time(seconds).replace(" ", "T")
+    return format_utc_time(at).replace(" ", "T")

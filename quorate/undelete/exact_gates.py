@@ -12,6 +12,7 @@ from quorate.cluster.state import Lineage
 from quorate.engine.gates import GateRule, Override
 from quorate.errors import NoAnswer
 from quorate.kubernetes.encryption import EncryptionConfig
+from quorate.text.quantities import join_first
 
 NAMES_SHOWN = 3
 SUPER_ADMIN_FILE = "/etc/kubernetes/super-admin.conf"
@@ -46,12 +47,7 @@ def check_records(problems: Mapping[str, str]) -> str:
     names = dict[str, list[str]]()
     for name, reason in problems.items():
         names.setdefault(reason, []).append(name)
-    groups = [
-        f"{', '.join(listed[:NAMES_SHOWN])}"
-        f"{f' and {len(listed) - NAMES_SHOWN} more' * (len(listed) > NAMES_SHOWN)}: {why}"
-        for why, listed in names.items()
-        if why
-    ]
+    groups = [f"{join_first(listed, NAMES_SHOWN)}: {why}" for why, listed in names.items() if why]
     return "; ".join(groups)
 
 

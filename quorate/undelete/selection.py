@@ -36,6 +36,7 @@ from quorate.kubernetes.skipped_objects import (
     DELETED_REASON,
     FINISHED_REASON,
     RECREATED_REASON,
+    TERMINATING_REASON,
     UNREAD_KINDS,
     SkipRules,
 )
@@ -274,7 +275,7 @@ def is_uninstalling(key: ObjectKey, each: KubeObject) -> bool:
 def describe_certain_losses(key: ObjectKey, each: KubeObject, *, is_exact: bool) -> Iterator[str]:
     """Describe what the object is sure to lose."""
     if key.is_namespace and each["metadata"].get("deletionTimestamp"):
-        yield f"{DELETED_REASON}; use an earlier backup"
+        yield TERMINATING_REASON
     if is_uninstalling(key, each):
         yield "the release has the status `uninstalling`, so run `helm rollback` to this revision before an upgrade"
     if is_exact or key.resource == "services":

@@ -8,7 +8,7 @@ from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.object_keys import NAMESPACES, decode_key, parse_object_key
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.kubernetes.recreation import Recreation
-from quorate.kubernetes.skipped_objects import DELETED_REASON
+from quorate.kubernetes.skipped_objects import TERMINATING_REASON
 
 KEY_NAMES_BYTES_MAX = 1 << 20  # a request has the names twice, and has to fit into one payload
 
@@ -88,4 +88,4 @@ def select_fitting_keys(keys: Collection[bytes]) -> tuple[str, ...]:
 
 def was_terminating(recreation: Recreation) -> bool:
     """Tell whether the namespace was being deleted in this state, so that some of its objects may be gone."""
-    return any(each.kind == "Namespace" and DELETED_REASON in each.reason for each in recreation.changed)
+    return any(each.kind == "Namespace" and each.reason == TERMINATING_REASON for each in recreation.changed)

@@ -26,7 +26,6 @@ from quorate.comparison.observations import (
     Kind,
     Look,
     Observation,
-    format_time,
 )
 from quorate.comparison.regressions import Verdict, add_unset_fields, compare_looks, list_unknown_reasons
 from quorate.engine.approved_plan import Step
@@ -37,6 +36,7 @@ from quorate.node.facts.certificates import DAY_S, YEAR_S, Certificate
 from quorate.node.facts.file_users import FileUse, FileUser
 from quorate.node.facts.running_services import UsedFile, build_service_listing, parse_service_listing
 from quorate.ports import KubeNode
+from quorate.text.times import format_utc_time
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan
 from tests.support.node_pods import ListedPod, format_pods
@@ -48,14 +48,14 @@ STATIC_POD = Observation(Kind.STATIC_POD, "a", "kube-system/kube-vip-a", RUNNING
 POD = Observation(Kind.POD, "a", "kube-system/calico-node-x", RUNNING)
 USER = Observation(Kind.FILE_USER, "a", "etcd-events.service", "old", "7:100", "/pki/ca.pem")
 API = Observation(Kind.API_SERVER, "a", "https://127.0.0.1:6443", SERVING)
-CERTIFICATE = Observation(Kind.CERTIFICATE, "a", "/pki/peer.pem", format_time(50 * YEAR_S))
+CERTIFICATE = Observation(Kind.CERTIFICATE, "a", "/pki/peer.pem", format_utc_time(50 * YEAR_S))
 QUOTA = Observation(Kind.QUOTA, "a", "etcd.service", str(8 << 30))
 LABEL = Observation(Kind.LABEL, "a", "zone", "east", "node-a")
 TAINTS = Observation(Kind.TAINTS, "a", "node-a", TAINT)
 TAG = Observation(Kind.KUBEADM, "", "etcd.local.imageTag", "3.6.14-0", "3.6.14-0")
 FIELD = Observation(Kind.KUBEADM, "", "apiServer.certSANs", "api.example.com")
 EVERYTHING = (UNIT, STATIC_POD, POD, USER, API, CERTIFICATE, QUOTA, LABEL, TAINTS, TAG, FIELD)
-ONE_YEAR = replace(CERTIFICATE, value=format_time(YEAR_S))
+ONE_YEAR = replace(CERTIFICATE, value=format_utc_time(YEAR_S))
 
 
 def judge(old: Observation, new: Observation | None, *announced: Announcement) -> Verdict:
@@ -108,7 +108,7 @@ def test_regression_is_described_with_its_command(
         (USER, replace(USER, value="new", detail="7:900")),
         (replace(API, value=NOT_READY), replace(API, value=NOT_READY)),
         (ONE_YEAR, CERTIFICATE),
-        (ONE_YEAR, replace(ONE_YEAR, value=format_time(YEAR_S - 300))),
+        (ONE_YEAR, replace(ONE_YEAR, value=format_utc_time(YEAR_S - 300))),
         (QUOTA, replace(QUOTA, value=str(16 << 30))),
         (TAG, replace(TAG, value="3.7.0-0", detail="3.7.0-0")),
         (replace(TAG, value="3.5.33-0"), replace(TAG, value="3.5.33-0")),

@@ -16,6 +16,7 @@ import structlog
 from activities.durable_files import make_private_directory
 from quorate.errors import Busy, Unreachable
 from quorate.inventory.daemon_settings import Metrics
+from quorate.text.times import format_compact_time
 from worker.daemon.console_endpoint import ConsoleEndpoint
 from worker.daemon.continuous.chain_backups import ChainBackups
 from worker.daemon.continuous.followers import run_followers
@@ -281,4 +282,4 @@ class HttpEndpoint(ExitStack):
 
 def make_chain_name() -> str:
     """Name the audit chain of this start of the daemon: sortable by time, and unique."""
-    return f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{secrets.token_hex(3)}"
+    return f"{format_compact_time(datetime.now(UTC))}-{secrets.token_hex(3)}"

@@ -17,7 +17,7 @@ from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
 from quorate.errors import Denied, Unreachable
 from quorate.etcd.disk_latency import DiskStats
-from quorate.etcd.latencies import FSYNC, MemberLatencies, parse_database_figures, parse_latencies
+from quorate.etcd.latencies import FSYNC, QUOTA_METRIC, MemberLatencies, parse_database_figures, parse_latencies
 from quorate.etcd.members import EtcdTarget
 from quorate.etcd.membership import ClusterView
 from quorate.ports import SecretResolver
@@ -27,12 +27,7 @@ ANSWER_BYTES_MAX = 16 << 20  # the metrics have about 200 KiB
 JSON_ERRORS = (ValueError, LookupError, TypeError, AttributeError, RecursionError)
 CLUSTER_VERSION = re.compile(r'^etcd_cluster_version{cluster_version="([^"]+)"} 1$', re.MULTILINE)
 ACTIVE_PEER = re.compile(r'^etcd_network_active_peers{.*Remote="([0-9a-f]+)"} 1$', re.MULTILINE)
-DISK_METRICS = (
-    f"{FSYNC}_count",
-    f"{FSYNC}_sum",
-    "etcd_disk_defrag_inflight",
-    "etcd_server_quota_backend_bytes",
-)
+DISK_METRICS = (f"{FSYNC}_count", f"{FSYNC}_sum", "etcd_disk_defrag_inflight", QUOTA_METRIC)
 DISK_SAMPLE = re.compile(rf"\n({'|'.join(DISK_METRICS)}) (.+)")
 
 

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from activities.adapters.crypto.x509 import X509Reader
 from activities.adapters.tls import build_tls_context, open_memory_file
 from quorate.node.facts.certificates import CLIENT_EXPIRED
+from quorate.text.times import format_utc_minute
 
 TIMEOUT_S = 2.0
 
@@ -87,10 +88,6 @@ def describe_identity(identity: ClientIdentity | None) -> str:
             f"not valid before {format_utc_minute(found.not_before)}"
         )
     return f"the client certificate {identity.named}"
-
-
-def format_utc_minute(at: float) -> str:
-    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%d %H:%MZ}"
 
 
 def format_tls_error(error: Exception) -> str:

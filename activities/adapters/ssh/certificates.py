@@ -1,7 +1,7 @@
 """Check SSH certificates of people and of machines (cryptography)."""
 
 import base64
-from datetime import UTC, datetime
+from datetime import datetime
 
 import paramiko
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization.ssh import SSHCertPublicKeyTyp
 from paramiko.pkey import PublicBlob
 
 from quorate.remote.known_hosts import HostKey, PinnedKeys, matches_pattern
+from quorate.text.times import format_utc_time
 
 
 def host_certificate_refusal(signed: SSHCertificate, known: PinnedKeys, host: str, now: datetime) -> str:
@@ -54,18 +55,14 @@ def certificate_refusal(signed: SSHCertificate, kind: SSHCertificateType, name: 
     if signed.type is not kind:
         return f"is a certificate for a {signed.type.name.lower()}, not for a {kind.name.lower()}"
     if now.timestamp() >= signed.valid_before:
-        return f"expired at {format_moment(signed.valid_before)}"
+        return f"expired at {format_utc_time(signed.valid_before)}"
     if now.timestamp() < signed.valid_after:
-        return f"is only valid from {format_moment(signed.valid_after)} on"
+        return f"is only valid from {format_utc_time(signed.valid_after)} on"
     named, host = [each.decode(errors="replace") for each in signed.valid_principals], kind is SSHCertificateType.HOST
     fitting = any(matches_pattern(each, name.lower()) for each in named) if host else name in named
     if not fitting and (named or host):
         return f"is for {', '.join(named) or 'no name'}, not for {name}"
     return ""
-
-
-def format_moment(seconds: int) -> str:
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%SZ}"
 
 
 def fingerprint_certificate(signed: SSHCertificate) -> str:

@@ -24,6 +24,7 @@ from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Azure
 from quorate.ports import StoredObject
+from quorate.text.times import format_utc_minute
 
 BLOCK_BYTES = 5 << 20  # an object may have 50,000 blocks
 REMOVERS = 8
@@ -195,7 +196,7 @@ class AzureStore:
         properties = self._read_properties(key, "look at")
         until = properties.immutability_policy.expiry_time
         if until and until > datetime.now(UTC):
-            return f"locked until {until:%Y-%m-%d %H:%M}Z"
+            return f"locked until {format_utc_minute(until)}"
         return "under a legal hold" if properties.has_legal_hold else ""
 
     def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:

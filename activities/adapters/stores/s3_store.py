@@ -17,6 +17,7 @@ from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTIN
 from activities.adapters.stores.s3_upload import PartUpload
 from activities.adapters.stores.slow_link import resume_download
 from quorate.advice import Advice
+from quorate.backup.store_costs import PART_BYTES
 from quorate.converge import Heartbeat
 from quorate.errors import AlreadyThere, Archived, Denied, Missing, Unreachable
 from quorate.etcd.key_ranges import find_common_prefix
@@ -24,6 +25,7 @@ from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import S3
 from quorate.ports import CREATE_ONLY, StoredObject
+from quorate.text.times import format_utc_minute
 
 if TYPE_CHECKING:
     from mypy_boto3_s3.client import S3Client
@@ -31,7 +33,6 @@ if TYPE_CHECKING:
     from mypy_boto3_s3.type_defs import MultipartUploadTypeDef, ObjectLockRetentionUnionTypeDef
 
 # The smallest part that S3 accepts; 10,000 of them are 50 GB, six times etcd's recommended limit.
-PART_BYTES = 5 << 20
 DELETIONS_MAX = 1000  # in one request
 CANARY_KEY = "canary/create-only"
 MARK_METADATA = "quorate-put"  # object metadata with the id of a put
@@ -275,7 +276,7 @@ class S3Store:
         """Describe the lock: retention or a legal hold."""
         head = self._read_head(key)
         if (until := head.get("ObjectLockRetainUntilDate")) and until > datetime.now(UTC):
-            return f"locked until {until:%Y-%m-%d %H:%M}Z"
+            return f"locked until {format_utc_minute(until)}"
         return "under a legal hold" if head.get("ObjectLockLegalHoldStatus") == "ON" else ""
 
     def _read_head(self, key: str) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from quorate.remote.command import Command
 
 ZSTD, GZIP = "/usr/bin/zstd", "/bin/gzip"
 UNPACK_ZSTD, UNPACK_GZIP, UNPACKED = (ZSTD, "-d", "-q", "-c"), (GZIP, "-d", "-c"), ("cat",)
-_SAME = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
+SAME_HASH_SCRIPT = 'test "$(sha256sum <"$1" | cut -c1-64)" = "$2"'
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,4 +41,4 @@ class IncomingFile:
         return Command(argv, given=self.given)
 
     def check_sha256(self, sha256: str) -> Command:
-        return Command(("sh", "-c", _SAME, "same", self.path, sha256), given=(self.path,))
+        return Command(("sh", "-c", SAME_HASH_SCRIPT, "same", self.path, sha256), given=(self.path,))

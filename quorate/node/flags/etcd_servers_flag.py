@@ -14,18 +14,18 @@ from quorate.inventory.models import Cluster
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import format_replacement
 
 ETCD_SERVERS_FLAG = "etcd-servers"
-API_SERVER_ROLE = "kube-apiserver"
 
 
 def list_url_searches(settings: Cluster, gone: tuple[Member, ...]) -> tuple[TextSearch, ...]:
     """List the URLs to search for in the files of the API servers' units, or in their manifests."""
-    keepers = [each.process for each in settings.control_plane if each.role == API_SERVER_ROLE]
+    keepers = [each.process for each in settings.control_plane if each.role == API_SERVER_PROGRAM]
     return tuple(TextSearch(keeper, url) for keeper in keepers for url in list_removed_urls(gone))
 
 
@@ -45,7 +45,7 @@ def find_listed_urls(settings: Cluster, node: NodeState, gone: tuple[Member, ...
 
 
 def get_api_server_process(settings: Cluster) -> str:
-    return next((each.process for each in settings.control_plane if each.role == API_SERVER_ROLE), "")
+    return next((each.process for each in settings.control_plane if each.role == API_SERVER_PROGRAM), "")
 
 
 def list_flag_followups(settings: Cluster, nodes: Mapping[str, NodeState], gone: tuple[Member, ...]) -> Iterator[str]:

@@ -40,9 +40,6 @@ class ViewStyle:
     def format_next(self, advice: Advice, indent: int) -> str:
         return format_next(self.format_advice(advice), indent, lambda command: self.paint(command, "bold"))
 
-    def emphasize_advice(self, advice: Advice) -> str:
-        return self.paint(self.format_advice(advice), "bold")
-
 
 def wrap_text(text: str, columns: int, into: str = "   ") -> str:
     """Wrap text; further lines begin with `into`. With 0 columns the text is not wrapped."""

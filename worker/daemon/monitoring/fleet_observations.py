@@ -15,12 +15,7 @@ from quorate.cluster.state import BackupListing, ClusterState, Lineage
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.member_polls import (
-    MemberStatuses,
-    diagnose_polled_members,
-    fingerprint_members,
-    get_polled_quorum_state,
-)
+from quorate.diagnosis.member_polls import diagnose_polled_members, fingerprint_members, get_polled_quorum_state
 from quorate.diagnosis.membership import select_members
 from quorate.diagnosis.refused_advice import replace_refused_finding_advice
 from quorate.diagnosis.rules import FIRST_FINDINGS, diagnose_alarms, diagnose_backups, diagnose_restore_proofs
@@ -28,7 +23,7 @@ from quorate.drill.coverage import DrillCoverage
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossEstimate
-from quorate.etcd.members import EtcdStatus
+from quorate.etcd.members import EtcdStatus, MemberStatuses
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from worker.daemon.monitoring.pacing import DEFAULT_PACING

@@ -10,11 +10,12 @@ from typing import Any
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.undelivered import StoreGap
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.member_polls import MemberStatuses, fingerprint_members
+from quorate.diagnosis.member_polls import fingerprint_members
 from quorate.drill.coverage import DrillCoverage
 from quorate.engine.operation_lock import Lock, get_lock
 from quorate.errors import Failed, QuorateError
 from quorate.etcd.data_loss import LossEstimate
+from quorate.etcd.members import MemberStatuses
 from quorate.monitoring.obstacles import BackupObstacle
 from quorate.monitoring.record_retention import ROUTINE_KINDS
 from worker.daemon.monitoring.fleet_observations import (
