@@ -59,6 +59,9 @@ class StoredModel(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)
 
+    def encode(self) -> bytes:
+        return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
+
 
 class SnapshotSource(StoredModel):
     """The member that sent the snapshot."""

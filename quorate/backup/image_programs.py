@@ -15,7 +15,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
-from quorate.audit import canonical_json
 from quorate.backup.catalogue import Manifest, NonNegativeCount, Sha256Hex, StoredModel, read_small_object
 from quorate.backup.pod_sources import PodSource
 from quorate.backup.restore_tools import list_object_sizes
@@ -72,7 +71,7 @@ class ProgramRecord(StoredModel):
         return StoredTool(self.key, self.program, self.version, self.size_bytes, self.sha256, self.stored_sha256)
 
     def sign(self, signing: KeySigner) -> bytes:
-        return sign_line(canonical_json(self.model_dump(mode="json")).encode() + b"\n", PROGRAM_NAMESPACE, signing)
+        return sign_line(self.encode(), PROGRAM_NAMESPACE, signing)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,6 @@ from typing import Any, Literal
 
 from pydantic import ValidationError
 
-from quorate.audit import canonical_json
 from quorate.backup.catalogue import NonNegativeCount, Sha256Hex, StoredModel
 from quorate.errors import BadInput, Corrupt
 from quorate.inventory.models import Cluster, Inventory
@@ -39,9 +38,6 @@ class Kit(StoredModel):
     clusters: tuple[str, ...]
     bring: Mapping[str, str]
     contents: Mapping[str, KitFile]
-
-    def encode(self) -> bytes:
-        return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
 
 
 @dataclass(frozen=True, slots=True)

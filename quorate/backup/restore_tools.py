@@ -12,7 +12,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
-from quorate.audit import canonical_json
 from quorate.backup.catalogue import NonNegativeCount, Sha256Hex, StoredModel, read_small_object
 from quorate.backup.signers import TrustedSigners, sign_line
 from quorate.errors import Archived, Corrupt, Missing, NoAnswer
@@ -87,9 +86,6 @@ class ToolManifest(StoredModel):
             number += 1
             tool = self.model_copy(update={"key": f"{stem}.{number}.zst", "operation": f"{self.operation}.{number}"})
         return tool
-
-    def encode(self) -> bytes:
-        return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
 
     def sign(self, signing: KeySigner) -> bytes:
         return sign_line(self.encode(), TOOL_NAMESPACE, signing)

@@ -258,9 +258,9 @@ def find_newcomers(seen: ClusterState, data: Mapping[str, MemberData] | None = N
     return build_cluster_history(seen).find_newcomers(collect_member_data(seen) if data is None else data)
 
 
-def find_replaced_members(seen: ClusterState, data: Mapping[str, MemberData] | None = None) -> dict[str, str]:
+def find_replaced_members(seen: ClusterState) -> dict[str, str]:
     """Return by member the evidence that a restore has replaced its cluster."""
-    return build_cluster_history(seen).find_foreign_members(collect_member_data(seen) if data is None else data)[1]
+    return build_cluster_history(seen).find_foreign_members(collect_member_data(seen))[1]
 
 
 def find_foreign_members(seen: ClusterState, data: Mapping[str, MemberData] | None = None) -> dict[str, str]:

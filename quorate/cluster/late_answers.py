@@ -16,9 +16,9 @@ LONGER_LOOK_S = 30.0  # operations wait this long by themselves; what is silent 
 ADVISED_TIMEOUT_S = 60.0
 
 
-def advise_longer_look(command: str, *arguments: str, comment: str = "") -> Advice:
+def advise_longer_look(command: str, *arguments: str) -> Advice:
     """Advise a command of Quorate, such as `inspect`, so that it waits longer for every answer."""
-    return advise(f"--timeout {ADVISED_TIMEOUT_S:g}s {command}", *arguments, comment=comment)
+    return advise(f"--timeout {ADVISED_TIMEOUT_S:g}s {command}", *arguments)
 
 
 def has_waited_long(seen: ClusterState) -> bool:

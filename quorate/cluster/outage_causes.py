@@ -88,8 +88,8 @@ class SuspectMember:
     def silent(self) -> bool:
         return isinstance(self.seen.etcd.get(self.member.name), NoAnswer)
 
-    def get_flag(self, flag: str, default: str = "") -> str:
-        return self.unit.flags.get(flag, default)
+    def get_flag(self, flag: str) -> str:
+        return self.unit.flags.get(flag, "")
 
     def said(self, pattern: str) -> str:
         """Return the last log line of etcd that matches the pattern."""

@@ -6,7 +6,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
-from quorate.audit import canonical_json
 from quorate.backup.catalogue import HexId, NonNegativeCount, StoredModel
 from quorate.backup.signers import TrustedSigners
 from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, SegmentName, format_log_prefix
@@ -47,9 +46,6 @@ class LogRecord(StoredModel):
     @property
     def key(self) -> str:
         return f"{format_log_prefix(self.cluster)}{self.chain}/{self.kind}-{self.first}-{self.last}.json"
-
-    def encode(self) -> bytes:
-        return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
 
 
 class InferredBeginning(LogRecord):

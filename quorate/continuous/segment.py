@@ -21,7 +21,6 @@ from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
-from quorate.audit import canonical_json
 from quorate.backup.catalogue import HexId, NonNegativeCount, Sha256Hex, StoredModel
 from quorate.continuous.changes import Change, KeyTotals, Transaction
 from quorate.errors import Corrupt
@@ -130,9 +129,6 @@ class SegmentHeader(StoredModel):
         """The end of the chain before this segment, without its digest and its time."""
         totals = KeyTotals(*self.totals_before) if self.totals_before else None
         return LogPosition(self.chain, self.cluster_id, self.first - 1, self.hash_before, totals=totals)
-
-    def encode(self) -> bytes:
-        return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
 
 
 @dataclass(frozen=True, slots=True)
