@@ -21,7 +21,7 @@ from quorate.advice import advise
 from quorate.audit import AuditedAct
 from quorate.backup.catalogue import Manifest
 from quorate.backup.cluster_listing import list_cluster_objects
-from quorate.backup.marks import MARK_TIME_FORMAT, parse_name_time
+from quorate.backup.marks import parse_name_time
 from quorate.backup.request import BackupRequest
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.continuous.changes import Change, Transaction
@@ -36,6 +36,7 @@ from quorate.ports import AuditJournal, ObjectStore, ObjectStores
 from quorate.remote.command import Ticket
 from quorate.runbooks.backup import ImportedSnapshot, build_import_input
 from quorate.runbooks.prune import PruneRequest, PruneStepInput, build_prune_decision
+from quorate.text.times import format_compact_time
 
 LARGE_BYTES = 5 << 20  # with its pages, a little more than one part of an upload to S3
 LISTING_S, POLL_S = 15.0, 0.5
@@ -196,7 +197,7 @@ def open_rehearsal(
     # A store that removes nothing gets one large sample a day.
     earlier = store.ls(f"{cluster}/{SAMPLE_FOLDER}{now:%Y%m%d}")
     large_bytes = 0 if any(each.size_bytes > LARGE_BYTES for each in earlier) else LARGE_BYTES
-    sample = SampleStore(store, cluster, f"{now:{MARK_TIME_FORMAT}}-{secrets.token_hex(4)}")
+    sample = SampleStore(store, cluster, f"{format_compact_time(now)}-{secrets.token_hex(4)}")
     rehearsal = StoreRehearsal(build_services(sample), settings, sample, large_bytes)
     try:
         yield rehearsal

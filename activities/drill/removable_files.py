@@ -15,6 +15,7 @@ from quorate.backup.catalogue import LATEST, Manifest, find_backup
 from quorate.drill import targets
 from quorate.errors import BadInput, Refusal
 from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.restore.node_plans import build_component
 from quorate.runbooks import lay
@@ -30,9 +31,9 @@ class RemovableFilesActivities:
         """Return the files. Refusal, before any fault, if no backup that counts has a bundle."""
         request, settings = step.task.request, step.task.request.settings
         manifest = self._newest(step)
-        api = next((each for each in settings.control_plane if each.role == targets.API_PROGRAM), None)
+        api = next((each for each in settings.control_plane if each.role == API_SERVER_PROGRAM), None)
         if api is None:
-            raise Refusal(f"the inventory has no {targets.API_PROGRAM} of {request.cluster}; no fault was caused")
+            raise Refusal(f"the inventory has no {API_SERVER_PROGRAM} of {request.cluster}; no fault was caused")
         etcd = settings.etcd
         wanted = (
             build_process_probe(etcd.process)

@@ -11,7 +11,7 @@ from activities.engine.services import Services
 from quorate.advice import advise
 from quorate.errors import QuorateError, Refusal
 from quorate.etcd.disk_latency import NO_FSYNCS, WINDOW_S, DiskStats, compute_mean_fsync_s, has_enough_fsyncs
-from quorate.etcd.members import EtcdStatus
+from quorate.etcd.members import EtcdStatus, MemberStatuses
 from quorate.node.data.free_space import MIB
 from quorate.remote.command import Ticket
 from quorate.runbooks.prove import ProveRequest
@@ -19,7 +19,6 @@ from quorate.sandbox.cleanup_watch import ALIVE_SIGN_S, CleanupWatch
 from quorate.sandbox.member_choice import (
     MemberPlacement,
     MemberSandbox,
-    MemberStatuses,
     MemberSurvey,
     NodeRoom,
     build_member_refusal,

@@ -29,6 +29,7 @@ from quorate.ports import (
     StoredObject,
 )
 from quorate.remote.command import OUTPUT_BYTES_MAX, Command, Node, Ticket
+from quorate.text.times import format_iso_time
 
 OpenJournal = Callable[[str], AuditJournal]  # opens the journal of an operation
 
@@ -301,7 +302,7 @@ class AuditedStore(StoreWrapper):
         self.writer.record_call(("store", "remove", *keys), lambda: self.store.remove_many(keys))
 
     def lock(self, key: str, until: datetime, mode: LockMode) -> None:
-        argv = ("store", "lock", key, f"{until:%Y-%m-%dT%H:%M:%SZ}", mode)
+        argv = ("store", "lock", key, format_iso_time(until), mode)
         self.writer.record_call(argv, lambda: self.store.lock(key, until, mode))
 
 

@@ -1,16 +1,16 @@
 """The small signed records beside the segments of a chain: its beginning, base and end, a quarantine, a proof."""
 
 import re
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Annotated, Literal
 
 from pydantic import Field, ValidationError
 
-from quorate.audit import canonical_json
 from quorate.backup.catalogue import HexId, NonNegativeCount, StoredModel
 from quorate.backup.signers import TrustedSigners
 from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, SegmentName, format_log_prefix
 from quorate.errors import Corrupt
+from quorate.text.times import format_compact_time
 
 RecordKind = Literal["begin", "base", "end", "quarantine", "proof"]
 RECORD_NAMESPACE = "quorate-log-record"
@@ -47,9 +47,6 @@ class LogRecord(StoredModel):
     def key(self) -> str:
         return f"{format_log_prefix(self.cluster)}{self.chain}/{self.kind}-{self.first}-{self.last}.json"
 
-    def encode(self) -> bytes:
-        return canonical_json(self.model_dump(mode="json")).encode() + b"\n"
-
 
 class InferredBeginning(LogRecord):
     """Stands for the record `begin` after the store has lost it. A rule by age removes that one first."""
@@ -70,7 +67,7 @@ def infer_beginning(oldest: SegmentName) -> InferredBeginning:
 
 def format_chain_id(number: int, now: float, cluster_id: str) -> str:
     """Format the id of a chain. The number orders the chains of a cluster, because a clock may be wrong."""
-    return f"{number:06d}-{datetime.fromtimestamp(now, UTC):%Y%m%dT%H%M%SZ}-{cluster_id}"
+    return f"{number:06d}-{format_compact_time(now)}-{cluster_id}"
 
 
 def get_chain_number(chain: str) -> int:

@@ -11,6 +11,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.versions import get_etcd_versions
 from quorate.etcd.members import get_minor_version, parse_vendor_version
+from quorate.etcd.tunable_flags import DEFAULT_TIMEOUTS_MS, ELECTION_FLAG, HEARTBEAT_FLAG, is_zero_duration
 from quorate.node.facts import effective_flags
 from quorate.node.facts.flag_values import V2_FLAG, serves_v2_api
 from quorate.node.facts.probe import UnitState
@@ -61,7 +62,6 @@ DANGEROUS_FLAGS = {
     "force-new-cluster": "at every start the member removes all others and forms a cluster of its own",
     "unsafe-no-fsync": "etcd confirms writes before they are on disk: a power cut loses them",
 }
-HEARTBEAT_MS, ELECTION_MS = 100.0, 1000.0  # etcd's defaults
 ELECTION_FACTOR_MIN = 10.0  # minimum election timeout, in heartbeats and in round trips
 
 
@@ -148,7 +148,7 @@ def diagnose_dangerous_flags(case: DiagnosisContext) -> Iterator[Finding]:
         for flag, evidence in DANGEROUS_FLAGS.items():
             if unit.flags.get(flag, "false").lower() not in {"false", "0", ""}:
                 advice = advise_flag_removal(case, name, flag)
-                yield Finding(flag, "WARN", f"{name}: etcd runs with --{flag}", evidence, advice)
+                yield Finding(flag, "WARN", f"etcd runs with --{flag}", evidence, advice).name_member(name)
 
 
 def get_numeric_flag(unit: UnitState, flag: str, default: float) -> float:
@@ -179,8 +179,8 @@ def diagnose_election_timing(case: DiagnosisContext) -> Iterator[Finding]:
     """Check election timing. If it is too short, every pause of a disk or a network causes an election."""
     times = {
         name: ElectionTiming(
-            get_numeric_flag(unit, "heartbeat-interval", HEARTBEAT_MS),
-            get_numeric_flag(unit, "election-timeout", ELECTION_MS),
+            get_numeric_flag(unit, HEARTBEAT_FLAG, float(DEFAULT_TIMEOUTS_MS[HEARTBEAT_FLAG])),
+            get_numeric_flag(unit, ELECTION_FLAG, float(DEFAULT_TIMEOUTS_MS[ELECTION_FLAG])),
         )
         for name, unit in get_complete_units(case).items()
     }
@@ -253,11 +253,6 @@ def diagnose_compaction(case: DiagnosisContext) -> Iterator[Finding]:
         yield Finding("compaction-none", "NOTE", message, evidence, advice)
 
 
-def is_zero_duration(span: str) -> bool:
-    """Tell whether a duration is zero, such as `0`, `0s` or `0h0m0s`, which turns the feature off."""
-    return not span.strip("0hms")
-
-
 def get_api_server_flags(case: DiagnosisContext) -> dict[str, Mapping[str, str]]:
     """Return the flags of each running API server, by node."""
     process = next((each.process for each in case.settings.control_plane if each.role == "kube-apiserver"), "")
@@ -303,10 +298,10 @@ def diagnose_disabled_units(case: DiagnosisContext) -> Iterator[Finding]:
     for name, node in sorted(case.seen.reachable.items()):
         units = sorted(u.unit for u in node.units.values() if u.state == "active" and u.file_state == "disabled")
         if units:
-            message = f"{name}: {join_names(units)} runs but is not enabled"
+            message = f"{join_names(units)} runs but is not enabled"
             evidence = "after a reboot systemd does not start it, unless another unit requires it"
             advice = case.advise_on_node(name, f"systemctl enable {' '.join(units)}")
-            yield Finding("not-enabled", "NOTE", message, evidence, advice)
+            yield Finding("not-enabled", "NOTE", message, evidence, advice).name_member(name)
 
 
 def diagnose_cron_jobs(case: DiagnosisContext) -> Iterator[Finding]:
@@ -316,21 +311,15 @@ def diagnose_cron_jobs(case: DiagnosisContext) -> Iterator[Finding]:
         for path, line in habits:
             edit = case.advise_on_node(name, f"vi {path}", terminal=True)
             if "delete" in line or "rm" in line.split():
-                message = f"{name}: {path} deletes backups by age alone: `{line}`"
+                message = f"{path} deletes backups by age alone: `{line}`"
                 evidence = (
                     "if backups stop, it deletes them until none is left; `backup.retention` always keeps the "
                     "newest verified ones"
                 )
-                yield Finding(
-                    "cron-deletes",
-                    "NOTE",
-                    message,
-                    evidence,
-                    edit.with_comment("use quorate snapshots prune instead"),
-                )
+                advice = edit.with_comment("use quorate snapshots prune instead")
+                yield Finding("cron-deletes", "NOTE", message, evidence, advice).name_member(name)
             else:
-                message = f"{name}: {path} also takes snapshots"
+                message = f"{path} also takes snapshots"
                 evidence = "these snapshots are not verified, and each one reads the whole database again"
-                yield Finding(
-                    "cron-snapshot", "NOTE", message, evidence, edit.with_comment("use backup.schedule instead")
-                )
+                advice = edit.with_comment("use backup.schedule instead")
+                yield Finding("cron-snapshot", "NOTE", message, evidence, advice).name_member(name)

@@ -43,7 +43,7 @@ from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.remote.mounts import NOT_MOUNTED
 from quorate.restore.environment_gates import (
     QUOTA_PART_MAX,
-    check_clock_skew,
+    describe_clock_skew,
     find_certificate_problems,
     get_quota_bytes,
 )
@@ -118,9 +118,9 @@ def advise_quota_for_live_data(case: DiagnosisContext) -> Advice:
 
 
 def diagnose_clock_skew(case: DiagnosisContext) -> Iterator[Finding]:
-    if evidence := check_clock_skew(case.settings, case.seen):
-        message, _, each = evidence.partition(": ")
-        yield Finding("clock-skew", "WARN", message, each, advise("doctor", case.name))
+    if skew := describe_clock_skew(case.seen):
+        message, offsets = skew
+        yield Finding("clock-skew", "WARN", message, offsets, advise("doctor", case.name))
 
 
 def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
@@ -128,11 +128,10 @@ def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
     for member in case.settings.members:
         if isinstance(node := case.seen.nodes.get(member.name), NodeState):
             files = dict(list_etcd_certificates(case.seen, member.name))
-            for problem in find_certificate_problems(case.settings, member, node, case.seen):
+            for path, problem in find_certificate_problems(case.settings, member, node, case.seen):
                 evidence = "without a valid one the member cannot talk to other members or to clients"
-                path = problem.split()[0]
                 advice = certificate_expiry.advise_etcd_renewal(case, member.name, path, files[path])
-                yield Finding("certificate", "WARN", f"{member.name}: {problem}", evidence, advice)
+                yield Finding("certificate", "WARN", problem, evidence, advice).name_member(member.name)
 
 
 def diagnose_backup_age(newest: Manifest, now: datetime, allowed_s: float, take: Advice) -> Iterator[Finding]:
@@ -341,7 +340,8 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
         findings = [replace(each, advice=frozen.advice) if each.id in STOPPED_FINDINGS else each for each in findings]
     findings = defer_to_missing_mounts(members, findings)
     ranked = sorted(findings, key=lambda finding: (finding.id not in FIRST_FINDINGS, finding.level != "FAIL"))
-    return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked])
+    causes = members.causes if any(each.ways for each in ranked) else ()
+    return merge_findings([replace_refused_finding_advice(case.settings, each) for each in ranked], causes)
 
 
 def collect_advice(case: DiagnosisContext) -> tuple[Finding, ...]:

@@ -43,7 +43,7 @@ def check_certificates(cluster: Cluster, seen: ClusterState) -> str:
         f"{member.name}: {said}"
         for member in cluster.members
         if isinstance(node := seen.nodes.get(member.name), NodeState)
-        for said in find_certificate_problems(cluster, member, node, seen, RESTORE_CERTIFICATE_DAYS_MIN)
+        for _, said in find_certificate_problems(cluster, member, node, seen, RESTORE_CERTIFICATE_DAYS_MIN)
     ]
     return "; ".join(found)
 
@@ -59,15 +59,16 @@ def list_certificate_renewals(cluster: Cluster, seen: ClusterState) -> Iterator[
 
 def find_certificate_problems(
     cluster: Cluster, member: Member, node: NodeState, seen: ClusterState, least_days: float = CERTIFICATE_DAYS_MIN
-) -> Iterator[str]:
+) -> Iterator[tuple[str, str]]:
+    """Yield the path of a certificate with each of its problems."""
     flags = node.units.get(cluster.etcd.process, UnitState(cluster.etcd.process)).host_flags
     for path, found in list_etcd_certificates(seen, member.name):
         if not found.expired(node.now) and (left := found.days_left(node.now)) < least_days:
-            yield f"{path} expires in {left:.1f} days"
+            yield path, f"{path} expires in {left:.1f} days"
         is_shown = found == seen.certificates[member.name][path][0]  # the others are its chain
         required = list_required_names(member, path, flags) if is_shown else ()
         if bare := sorted(host for host in required if not found.covers(host)):
-            yield f"{path} is not valid for {', '.join(bare)}: its names are {', '.join(found.names) or 'none'}"
+            yield path, f"{path} is not valid for {', '.join(bare)}: its names are {', '.join(found.names) or 'none'}"
 
 
 def list_required_names(member: Member, path: str, flags: Mapping[str, str]) -> set[str]:
@@ -78,12 +79,17 @@ def list_required_names(member: Member, path: str, flags: Mapping[str, str]) -> 
 
 
 def check_clock_skew(_: Cluster, seen: ClusterState) -> str:
+    return ": ".join(describe_clock_skew(seen) or ())
+
+
+def describe_clock_skew(seen: ClusterState) -> tuple[str, str] | None:
+    """Return the skew, and the offset of each node; None if the clocks agree."""
     times = {name: node.now for name, node in sorted(seen.reachable.items()) if node.now}
     if not times or (skew_s := max(times.values()) - min(times.values())) <= CLOCK_SKEW_S_MAX:
-        return ""
+        return None
     first = min(times.values())
     listed = ", ".join(f"{name} +{now - first:.0f} s" for name, now in times.items())
-    return f"the clocks of the nodes differ by {skew_s:.0f} s: {listed}"
+    return f"the clocks of the nodes differ by {skew_s:.0f} s", listed
 
 
 def check_quota(cluster: Cluster, seen: ClusterState, size_bytes: int) -> str:

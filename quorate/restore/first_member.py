@@ -15,7 +15,8 @@ from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.free_space import WAL_BYTES, compute_staging_bytes
 from quorate.node.facts.probe import UnitState
-from quorate.node.flags.etcd_servers_flag import API_SERVER_ROLE, get_etcd_servers
+from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.flags.etcd_servers_flag import get_etcd_servers
 from quorate.node.programs.installed_version import get_image_version
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.restore.gates import get_newest_version, list_old_tools, list_tool_versions
@@ -70,7 +71,7 @@ def list_api_nodes(
     settings: Cluster, seen: ClusterState, first: Member, staying: tuple[Member, ...]
 ) -> Iterator[str]:
     """List the nodes whose API server names the first member by an address that is not loopback."""
-    process = next((each.process for each in settings.control_plane if each.role == API_SERVER_ROLE), "")
+    process = next((each.process for each in settings.control_plane if each.role == API_SERVER_PROGRAM), "")
     addresses = {urlsplit(url).netloc for url in first.remote_client_urls}
     for member in staying:
         servers = get_etcd_servers(seen.reachable[member.name].units.get(process, UnitState(process)))

@@ -13,7 +13,7 @@ from quorate.engine.first_member import format_skip_file
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.node.facts.file_listing import TextSearch
-from quorate.node.flags.etcd_servers_flag import API_SERVER_ROLE
+from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.text.times import format_time_of_day
 
 Turn = tuple[int, str]  # its number, and the actor
@@ -87,7 +87,7 @@ def build_unlisting(plan: Plan, held: Step, turn: Turn) -> UnplannedStep:
     urls = order.get_waiting(held.member).client_urls
 
     def list_searches(node_plan: NodePlan) -> tuple[TextSearch, ...]:
-        units = (each for each in node_plan.control if each.role == API_SERVER_ROLE and not each.is_run_by_kubelet)
+        units = (each for each in node_plan.control if each.role == API_SERVER_PROGRAM and not each.is_run_by_kubelet)
         return tuple(TextSearch(unit.name, url) for unit in units for url in urls)
 
     step = Step(held.key, f"Remove it from --etcd-servers: {held.member}", "nodes.unlist_skipped", patience_s=20)

@@ -17,6 +17,7 @@ from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource, SnapshotRef,
 from quorate.engine.recovery_option import RecoveryOption, build_restore_option
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.inventory.models import Cluster
+from quorate.text.quantities import format_count
 
 MOMENT_OPTION, BEFORE_SHRINK_OPTION = "moment", "before-shrink"
 FOLD_STEP = Step(
@@ -93,7 +94,7 @@ def describe_saved_writes(backup: Manifest, seen: ClusterState) -> Iterator[str]
     if moment and moment.backup == backup.id and get_chain_cluster_id(moment.chain) == backup.cluster_id:
         count = moment.revision - backup.revision
         yield (
-            f"`--at latest` would save {count} revision{'s' * (count > 1)} of these: the change log reaches "
+            f"`--at latest` would save {format_count(count, 'revision')} of these: the change log reaches "
             f"{describe_moment_in_utc(moment)}"
         )
 

@@ -308,7 +308,10 @@ def check_member_manifests(context: ReplaceContext) -> str:
 
 def check_member_certificates(context: ReplaceContext) -> str:
     return (
-        "; ".join(find_certificate_problems(context.settings, context.member, context.node, context.seen))
+        "; ".join(
+            text
+            for _, text in find_certificate_problems(context.settings, context.member, context.node, context.seen)
+        )
         if context.node
         else ""
     )

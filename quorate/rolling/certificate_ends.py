@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from quorate.comparison.announcements import Announcement, announce_certificate_end
-from quorate.comparison.observations import format_time
 from quorate.comparison.regressions import END_TOLERANCE_S
 from quorate.node.facts.certificates import (
     DAY_S,
@@ -14,6 +13,7 @@ from quorate.node.facts.certificates import (
     choose_validity,
     is_from_kubeadm,
 )
+from quorate.text.times import format_utc_time
 
 THIS_MACHINE = "this machine"
 
@@ -29,7 +29,7 @@ class CertificateEnd:
     cut_s: float = 0.0
 
     def describe(self) -> str:
-        return f"{self.node}: {self.path} ends {format_time(self.new)} instead of {format_time(self.old)}"
+        return f"{self.node}: {self.path} ends {format_utc_time(self.new)} instead of {format_utc_time(self.old)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ def summarize_ends(ends: tuple[CertificateEnd, ...], cluster: str) -> Iterator[s
     if not ends:
         return
     first = min(ends, key=lambda each: each.new)
-    summary = f"the first of the new certificates ends {format_time(first.new)}"
+    summary = f"the first of the new certificates ends {format_utc_time(first.new)}"
     if cut := [each for each in ends if each.cut_s >= 1]:
         most_s = max(each.cut_s for each in cut)
         lost = f"up to {most_s / DAY_S:.0f} days" if most_s >= 2 * DAY_S else "less than 2 days"

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.state import ClusterState
-from quorate.comparison.observations import format_time
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
 from quorate.etcd.members import compute_quorum
@@ -19,6 +18,7 @@ from quorate.node.supervision.supervised_processes import get_etcd_process, may_
 from quorate.node.tls.leaf_files import LeafCertificate, NodeLeaves
 from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.rolling.certificate_ends import THIS_MACHINE, CertificateEnd, EndForecast, group_paths
+from quorate.text.times import format_utc_time
 
 RECENT_BACKUP_S = DAY_S  # longer than for work on data: a rotation changes none
 NO_GAIN_DAYS = 180.0  # if the authority has more left, a rotation that gains no time is meant to replace keys
@@ -160,7 +160,7 @@ def check_authority_end(case: RotationContext) -> str:
     if not cut or case.is_repair:
         return ""
     return (
-        f"the authority ends {format_time(min(cut))}, and new certificates would end with it; "
+        f"the authority ends {format_utc_time(min(cut))}, and new certificates would end with it; "
         f"`quorate rotate-authority {case.request.cluster}` replaces both"
     )
 

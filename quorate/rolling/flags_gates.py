@@ -7,19 +7,20 @@ from quorate.etcd.defragmentation import QUOTA_PART_TIGHT
 from quorate.etcd.members import parse_vendor_version
 from quorate.etcd.space_usage import choose_larger_quota
 from quorate.etcd.tunable_flags import (
+    DEFAULT_TIMEOUTS_MS,
     ELECTION_FLAG,
     HEARTBEAT_FLAG,
     MODE_FLAG,
     QUOTA_FLAG,
     RETENTION_FLAG,
     TUNABLE_FLAGS,
+    is_zero_duration,
 )
 from quorate.node.data.free_space import RESERVE_BYTES
 from quorate.rolling.flags_context import FlagsContext
 from quorate.rolling.rolling_gates import RESTART_GATES
 from quorate.text.quantities import format_size
 
-DEFAULT_TIMEOUTS_MS = {HEARTBEAT_FLAG: "100", ELECTION_FLAG: "1000"}
 HEARTBEATS_MIN = 5  # in an election timeout; etcd exits with fewer
 
 
@@ -36,9 +37,13 @@ def list_value_problems(case: FlagsContext, name: str) -> Iterator[str]:
         return
     retention, counts_revisions = flags.get(RETENTION_FLAG, "0"), flags.get(MODE_FLAG) == "revision"
     had_revisions = case.get_unit(name).flags.get(MODE_FLAG) == "revision"
-    if counts_revisions != had_revisions and RETENTION_FLAG not in case.requested_values and retention.strip("0hms"):
+    if (
+        counts_revisions != had_revisions
+        and RETENTION_FLAG not in case.requested_values
+        and not is_zero_duration(retention)
+    ):
         yield f"another {MODE_FLAG} changes the meaning of {RETENTION_FLAG}={retention}: set both"
-    elif counts_revisions and not retention.isdigit() and retention.strip("0hms"):
+    elif counts_revisions and not retention.isdigit() and not is_zero_duration(retention):
         yield f"with {MODE_FLAG}=revision, {RETENTION_FLAG} is a number of revisions, not {retention}"
     elif not counts_revisions and retention.isdigit() and int(retention):
         yield f"etcd takes {RETENTION_FLAG}={retention} as hours: write {retention}h, or set {MODE_FLAG}=revision"

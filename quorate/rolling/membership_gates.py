@@ -22,6 +22,7 @@ from quorate.rolling.membership_context import MembershipContext
 from quorate.rolling.new_node_gates import NEW_NODE_GATES
 from quorate.rolling.rolling_gates import CHANGE_GATES, check_nodes_reachable, describe_silent_members
 from quorate.rolling.speed_limits import SpeedFigure, format_ms, read_timing
+from quorate.text.quantities import join_first
 
 PODS_NAMED = 5
 
@@ -173,8 +174,7 @@ def check_dependent_pods(case: MembershipContext) -> str:
 
 
 def describe_pods(pods: tuple[str, ...]) -> str:
-    more = f" and {len(pods) - PODS_NAMED} more" if len(pods) > PODS_NAMED else ""
-    return f"the pods {', '.join(pods[:PODS_NAMED])}{more}"
+    return f"the pods {join_first(pods, PODS_NAMED)}"
 
 
 def check_clients(case: MembershipContext) -> str:

@@ -47,6 +47,7 @@ from quorate.node.flags.flag_comparison import record_flags
 from quorate.runbook_table import get_runbook
 from quorate.runbooks.backup_shrink_check import BackupBaseline, list_shrink_suspicions
 from quorate.text.released_strings import format_acceptance
+from quorate.text.times import format_compact_time
 
 BACKUP_WORKFLOW = "backup"
 BACKUP_CLOCK_SKEW_S_MAX = 60.0
@@ -430,7 +431,7 @@ def find_free_second(index: BackupIndex, wanted: int) -> int:
     """Return the first second from `wanted` on that names no snapshot of the cluster, not even an unfinished one."""
     keys = (*(each.key for each in index.manifests), *index.strays, *index.damaged, *index.archived)
     used = {strip_revision(find_snapshot_directory(key)).rpartition("/")[2] for key in keys}
-    return next(each for each in count(wanted) if f"{datetime.fromtimestamp(each, UTC):%Y%m%dT%H%M%SZ}" not in used)
+    return next(each for each in count(wanted) if format_compact_time(each) not in used)
 
 
 def build_import_input(request: BackupRequest, origin: ImportedSnapshot) -> BackupStepInput:

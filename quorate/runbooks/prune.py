@@ -20,6 +20,7 @@ from quorate.inventory.backup_policy import Retention
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
 from quorate.runbook_table import get_runbook
+from quorate.text.quantities import join_first
 
 PRUNE_WORKFLOW = "prune"
 ATTEMPT_TIME = timedelta(days=1)  # an older unfinished attempt is dead: a backup's steps time out earlier
@@ -150,7 +151,7 @@ def describe_hidden_objects(hidden: tuple[str, ...]) -> tuple[str, ...]:
     """Report objects hidden by a delete marker. Quorate removes by version id and leaves no marker itself."""
     if not hidden:
         return ()
-    named = ", ".join(hidden[:3]) + (f" and {len(hidden) - 3} more" if len(hidden) > 3 else "")
+    named = join_first(hidden, 3)
     return (f"{named} was deleted by name: a delete marker hides it, but its versions still exist",)
 
 

@@ -83,6 +83,7 @@ from quorate.restore.login_rehearsal import choose_rehearsal_source
 from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.untried_distributions import UNTRIED_GATE
 from quorate.runbook_table import get_runbook
+from quorate.text.times import format_utc_time
 
 GIB = 2**30
 
@@ -736,7 +737,7 @@ def build_backup_source(
     account = account_restore_loss(manifest, seen) if point else account_backup_loss(seen, manifest)
     if manifest.is_time_guessed and not account.began_after:
         point = f"revision {manifest.revision}, whose time is unknown"
-    point = point or f"{manifest.created_at:%Y-%m-%d %H:%M:%S}Z (revision {manifest.revision})"
+    point = point or f"{format_utc_time(manifest.created_at)} (revision {manifest.revision})"
     others = [
         f"the writes in a NEWER backup: {each.describe_with_hint(now)}" for each in seen.list_passed_over(manifest)
     ]

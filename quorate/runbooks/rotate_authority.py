@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
@@ -33,6 +32,7 @@ from quorate.runbooks.rolling_plan import (
     list_node_plans,
 )
 from quorate.runbooks.rotate_certificates import CHECK_STEP, LAY_STEP, OWN_STEP, SIGN_STEP, build_renewals
+from quorate.text.times import format_utc_time
 
 MAKE_STEP = Step(
     "make",
@@ -143,7 +143,7 @@ def describe_files(case: AuthorityContext) -> Iterator[str]:
     found = case.certificates.found
     if former := next(filter(None, (node.authorities.get(case.public_key) for node in found.values())), None):
         new = choose_successor_validity(former.validity, case.seen.asked_at)
-        yield f"the authority ends {format_time(new.ends)} instead of {format_time(former.not_after)}"
+        yield f"the authority ends {format_utc_time(new.ends)} instead of {format_utc_time(former.not_after)}"
     for each in case.holders:
         yield f"{each.member or THIS_MACHINE}: the new authority's key replaces {each.key}"
     for name in sorted(found):

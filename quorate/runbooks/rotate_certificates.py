@@ -11,7 +11,6 @@ from urllib.parse import urlsplit
 from quorate.backup.catalogue import find_newest_backup
 from quorate.cluster.outage_causes import list_control_plane_certificates
 from quorate.cluster.state import ClusterState
-from quorate.comparison.observations import format_time
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest, OperationResult
@@ -33,6 +32,7 @@ from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import build_fence_node_plans, build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
 from quorate.runbooks.rolling_plan import list_node_plans
+from quorate.text.times import format_utc_time
 
 SIGN_STEP = Step(
     "sign",
@@ -225,7 +225,7 @@ def list_rotation_followups(case: RotationContext) -> Iterator[str]:
     yield from summarize_ends(ends, request.cluster)
     if (last := max((each.old for each in ends), default=0.0)) > case.seen.asked_at:
         yield (
-            f"the old pairs stay valid, the last until {format_time(last)}. If a key may have been copied, run "
+            f"the old pairs stay valid, the last until {format_utc_time(last)}. If a key may have been copied, run "
             f"`quorate rotate-authority {request.cluster}`"
         )
     yield from describe_control_plane(case)
@@ -248,7 +248,7 @@ def describe_control_plane(case: RotationContext) -> Iterator[str]:
     ]
     if not staying:
         return
-    files, first = group_paths(each[:2] for each in staying), format_time(min(each[2] for each in staying))
+    files, first = group_paths(each[:2] for each in staying), format_utc_time(min(each[2] for each in staying))
     advice = (
         "Run `kubeadm certs renew all` on each node, which renews admin.conf too, and restart its static pods"
         if may_any_be_from_kubeadm(case.request.settings.api_processes)

@@ -15,6 +15,7 @@ from quorate.report.time_format import format_elapsed
 from quorate.text.control_characters import show_invisible
 from quorate.text.quantities import format_seconds, format_size
 from quorate.text.released_strings import mark_decision, mark_unproved
+from quorate.text.times import convert_to_utc, format_iso_time, format_time_of_day, format_utc_time
 from worker.service.health.cluster_summary import ClusterSummary
 
 # A sign and a word always say what a colour says.
@@ -54,10 +55,6 @@ def keep_words_whole(text: str, word: re.Pattern[str] = HYPHENATED_WORD) -> Mark
     return Markup().join(WHOLE_WORD.format(part) if at % 2 else part for at, part in enumerate(parts))
 
 
-def convert_to_utc(moment: datetime | float) -> datetime:
-    return moment.astimezone(UTC) if isinstance(moment, datetime) else datetime.fromtimestamp(moment, UTC)
-
-
 def format_whole_seconds(seconds: float) -> str:
     """Format a duration as `console.js` does when it keeps it up to date."""
     return format_seconds(seconds) if seconds >= 10 else f"{max(0, int(seconds))} s"
@@ -72,13 +69,13 @@ def render_live_duration(form: Literal["ago", "left"], moment: datetime | float)
 
 @lru_cache(1024)
 def format_iso_second(moment: datetime | float) -> str:
-    return f"{convert_to_utc(moment):%Y-%m-%dT%H:%M:%SZ}"
+    return format_iso_time(moment)
 
 
 def format_page_time(moment: datetime | float) -> str:
     """Format a time, with its date unless it is today's."""
     moment = convert_to_utc(moment)
-    return f"{moment:%H:%M:%S}Z" if moment.date() == datetime.now(UTC).date() else f"{moment:%Y-%m-%d %H:%M:%S}Z"
+    return format_time_of_day(moment) if moment.date() == datetime.now(UTC).date() else format_utc_time(moment)
 
 
 TEMPLATES = build_environment(Path(__file__).with_name("templates"))

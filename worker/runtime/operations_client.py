@@ -69,6 +69,7 @@ from worker.runtime.temporal_connection import (
 )
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
 from worker.state import state_disk
+from worker.state.state_files import read_json_object
 from workflows.timeouts import describe_failure
 
 if TYPE_CHECKING:
@@ -103,7 +104,7 @@ def build_no_daemon_error(settings: Settings) -> NoDaemon:
 def get_server_address(settings: Settings) -> str:
     """Return the address in the inventory, or that of the server that the daemon started last."""
     return settings.inventory.temporal.address or str(
-        daemon_status.read_status_file(settings.state / "temporal.json").get("address", "")
+        read_json_object(settings.state / "temporal.json").get("address", "")
     )
 
 
@@ -166,7 +167,7 @@ class OperationsClient:
                 kind,
                 request,
                 id=workflow_id,
-                task_queue=await self.choose_queue(kind),
+                task_queue=names.streams_queue if moves_backups(kind) else names.steps_queue,
                 id_conflict_policy=WorkflowIDConflictPolicy.FAIL,
                 memo=memo,
                 search_attributes=await build_search_attributes(self.client, attributes),
@@ -182,12 +183,6 @@ class OperationsClient:
             holder = run.operation if run else "another operation"
             raise Busy(f"{holder} runs on {request.cluster}", next=advise(f"watch {holder}"))
         return run
-
-    async def choose_queue(self, kind: str) -> str:
-        """Return the queue. Backups have their own, unless the daemon is of a version with a single queue."""
-        names = self.names
-        has_own_queue = moves_backups(kind) and await self.list_queue_pollers(names.streams_queue)
-        return names.streams_queue if has_own_queue else names.steps_queue
 
     async def wait_for_worker(self) -> None:
         """Check that a worker polls. This machine's daemon reports that itself; for others the server is asked."""
@@ -218,11 +213,7 @@ class OperationsClient:
 
     async def list_pollers(self, names: ServerNames) -> tuple[str, ...]:
         """Return the daemons that polled recently. The server remembers one that has ended for minutes."""
-        return await self.list_queue_pollers(names.steps_queue)
-
-    async def list_queue_pollers(self, name: str) -> tuple[str, ...]:
-        """Return the workers that polled this queue for workflow tasks."""
-        queue = TaskQueue(name=name)
+        queue = TaskQueue(name=names.steps_queue)
         request = DescribeTaskQueueRequest(
             namespace=self.client.namespace, task_queue=queue, task_queue_type=TaskQueueType.TASK_QUEUE_TYPE_WORKFLOW
         )

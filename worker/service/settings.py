@@ -29,12 +29,12 @@ def open_settings(config: Path | None) -> Settings:
 def open_settings_in_force(config: Path | None) -> UnparsedSettings | None:
     """Find the state directory without parsing, if a daemon has accepted this very file and it includes no other."""
     from worker.inventory_versions import WatchedFiles
-    from worker.runtime.inventory_status import read_inventory_status
+    from worker.runtime.inventory_status import read_applied_hash
 
     if not (settings := open_unparsed_settings(config)):
         return None
-    status, sha256 = read_inventory_status(settings.state), WatchedFiles(settings.path, ()).hash_contents()
-    return settings if status and not status.problem and sha256 and status.sha256 == sha256 else None
+    applied = read_applied_hash(settings.state)
+    return settings if applied and applied == WatchedFiles(settings.path, ()).hash_contents() else None
 
 
 def open_unparsed_settings(config: Path | None) -> UnparsedSettings | None:

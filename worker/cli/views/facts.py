@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from quorate.text.control_characters import show_on_one_line
-from worker.cli.views.terminal import measure_text
+from worker.cli.views.terminal import measure_text, wrap_words
 
 LABEL_WIDTH_MAX = 12  # a longer label has a line of its own
 QUANTITY = r"\d (?:s|min|h|d|[KMGT]iB)\b"  # a number stays in the row of its unit
@@ -33,11 +33,4 @@ def wrap_beside(first: str, text: str, columns: int, further: str, commands: Seq
     if not columns or measure_text(first + text) <= columns:
         return [first + text]
     whole = "|".join((*(re.escape(each) for each in commands if each), "`[^`]*`", QUANTITY, r"\S"))
-    word, *words = re.findall(rf"\s*(?:{whole})+", text) or [""]
-    rows = [first + word]
-    for word in words:
-        if measure_text(rows[-1] + word) > columns:
-            rows.append(further + word.lstrip())
-        else:
-            rows[-1] += word
-    return rows
+    return wrap_words(text, columns, first, further, rf"(?:{whole})+")

@@ -6,6 +6,7 @@ from pathlib import Path
 from quorate.backup.store_costs import describe_month_costs
 from quorate.discovery.backup_settings import RETENTION_TEXT, Protection
 from quorate.ssh_signatures import format_fingerprint
+from quorate.text.times import format_utc_minute
 from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
 from worker.cli.views.tables import format_table
@@ -126,7 +127,7 @@ def describe_shared_protection(plan: ProtectionPlan, protection: Protection) -> 
 def describe_lost_cluster(plan: ProtectionPlan, protection: Protection) -> Iterator[tuple[str, str]]:
     assert plan.newest
     yield "store", plan.store.settings.url
-    yield "backup", f"{plan.newest.id} of {plan.newest.created_at:%Y-%m-%d %H:%M}Z is the newest that counts"
+    yield "backup", f"{plan.newest.id} of {format_utc_minute(plan.newest.created_at)} is the newest that counts"
     yield "settings", f"those of {plan.cluster} at that time, with the new machines"
     yield "trust", describe_trust(protection)
 

@@ -2,6 +2,7 @@
 
 from quorate.diagnosis.advisor import RUNNING_DAEMON, DaemonPresence, choose_next
 from quorate.text.quantities import format_seconds, format_size
+from quorate.text.times import format_utc_time
 from worker.cli.views.findings import render_ending, render_findings, render_whole_finding
 from worker.cli.views.format import TextColours, ViewStyle, wrap_text
 from worker.cli.views.tables import format_table
@@ -55,7 +56,7 @@ def render_header(health: ClusterHealth, paint: TextColours) -> str:
     context, survey, summary = health.context, health.survey, summarize_health(health)
     lines = [
         f"{paint(context.name, 'bold')}  {context.settings.environment}  {paint.colour_state(health.state)}",
-        f"cluster id {', '.join(survey.cluster_ids) or 'unknown'} · {context.now:%Y-%m-%d %H:%M:%S}Z",
+        f"cluster id {', '.join(survey.cluster_ids) or 'unknown'} · {format_utc_time(context.now)}",
         format_versions(health),
     ]
     lines[0] += f"  quorum {summary.quorum.text}"

@@ -4,6 +4,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from quorate.text.quantities import format_size
+from quorate.text.times import format_utc_minute
 
 if TYPE_CHECKING:
     from quorate.backup.recovery_kit import Kit
@@ -22,5 +23,5 @@ def render_kit_export(file: Path, export: ExportedKit, *, needs_temporal: bool) 
 
 
 def render_kit_check(file: Path, kit: Kit, findings: list[str]) -> str:
-    heading = f"{file} is complete: {len(kit.contents)} files, made {kit.made_at:%Y-%m-%d %H:%M}Z"
+    heading = f"{file} is complete: {len(kit.contents)} files, made {format_utc_minute(kit.made_at)}"
     return "\n".join([heading, *(f"finding: {each}" for each in findings)])

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from quorate.advice import Advice
 from quorate.diagnosis.advisor import is_restore_advised, list_causes
 from quorate.errors import NoDaemon, StillRunning
-from quorate.text.quantities import format_seconds
+from quorate.text.quantities import format_seconds, join_first
 from worker.cli.views.findings import render_ending, render_findings, wrap_quoted_lines
 from worker.cli.views.format import ViewStyle, wrap_text
 from worker.cli.views.open_operation import format_waiting
@@ -113,7 +113,7 @@ def render_worst_clusters(overview: Overview, style: ViewStyle) -> Iterator[str]
         for key in dict.fromkeys((each.level, each.id) for each in cluster.findings):
             names_by_finding.setdefault(key, []).append(cluster.name)
     yield "\n".join(
-        wrap_text(f"{style.paint.colour_state(level)} {finding_id}: {format_names(names)}", style.columns)
+        wrap_text(f"{style.paint.colour_state(level)} {finding_id}: {join_first(names, SHOWN_NAMES)}", style.columns)
         for (level, finding_id), names in sorted(names_by_finding.items(), key=lambda each: each[0][0] != "FAIL")
     )
     yield render_unknown_reasons(clusters, style)
@@ -136,14 +136,11 @@ def render_unknown_reasons(clusters: Sequence[ClusterSummary], style: ViewStyle)
         for reason in cluster.unknown_reasons:
             names_by_reason.setdefault(reason, []).append(cluster.name)
     return "\n".join(
-        wrap_quoted_lines(f"{style.paint.colour_state(UNKNOWN)}: {format_names(names)}: {reason}", style.columns)
+        wrap_quoted_lines(
+            f"{style.paint.colour_state(UNKNOWN)}: {join_first(names, SHOWN_NAMES)}: {reason}", style.columns
+        )
         for reason, names in names_by_reason.items()
     )
-
-
-def format_names(names: Sequence[str]) -> str:
-    more = f" and {len(names) - SHOWN_NAMES} more" if len(names) > SHOWN_NAMES else ""
-    return ", ".join(names[:SHOWN_NAMES]) + more
 
 
 def render_table(

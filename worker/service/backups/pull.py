@@ -15,6 +15,7 @@ from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
 from quorate.restore.by_hand import RestoreByHand, plan_restore_by_hand
+from quorate.text.times import format_compact_time
 from worker.runtime.wiring import Wiring
 from worker.service.answer import ABSENT
 from worker.service.backups.moment_lookup import open_snapshot_at
@@ -111,7 +112,10 @@ def plan_steps_by_hand(wiring: Wiring, manifest: Manifest, file: Path) -> Restor
     from activities.continuous.lease_survey import warn_of_leased_keys
     from worker.service.health.cluster_health import survey_cluster  # other clusters need no survey
 
-    seen, token = survey_cluster(wiring, manifest.cluster, cluster), f"restore-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
+    seen, token = (
+        survey_cluster(wiring, manifest.cluster, cluster),
+        f"restore-{format_compact_time(datetime.now(UTC))}",
+    )
     steps = plan_restore_by_hand(cluster, seen, manifest, file_name=file.name, token=token)
     warnings = warn_of_leased_keys(
         cluster, seen, manifest.revision, partial(wiring.open_change_log, manifest.cluster, "")

@@ -6,10 +6,9 @@ from activities.continuous.change_log import ChangeLog
 from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import Manifest, find_backup
 from quorate.continuous.changes import Moment
-from quorate.continuous.log_index import format_log_time
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.errors import BadInput
-from quorate.text.times import format_iso_time
+from quorate.text.times import format_iso_time, format_utc_time
 from worker.runtime.wiring import Wiring
 from worker.service.backups.timeline import LogCoverage, StoredBackups
 
@@ -60,7 +59,7 @@ def choose_later_moment(
     # A cluster that was wiped repeats its revisions, and then only the backup tells which history is meant.
     is_repeated = any(each.id != own.chain and each.find_segment(own.last) for each in log.index.chains)
     words = (*(("--snapshot", found.manifest.id) if is_repeated else ()), "--revision", str(own.last))
-    note = f"The change log has no write after {format_log_time(own.until)}. If the cluster took any, they are lost."
+    note = f"The change log has no write after {format_utc_time(own.until)}. If the cluster took any, they are lost."
     notes = (*found.notes, *((note,) if at > own.until else ()))
     advice = backups.add_store_option(advise("restore", backups.cluster, *words))
     return RestorePoint(at, advice, found.manifest, found.moment, notes, second_choice=point.advice)

@@ -11,6 +11,7 @@ from quorate.errors import QuorateError
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeconfig import read_token_expiry
 from quorate.remote.command import list_ssh_certificates
+from quorate.text.times import format_utc_minute
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, advise_editing_inventory, run_check
 from worker.service.doctor.kubernetes import check_etcd_pin, describe_api_rights
@@ -89,7 +90,7 @@ def check_kubeconfig(wiring: Wiring, subject: str, reference: str) -> DoctorChec
         "certificate",
         subject,
         ok=ok,
-        evidence=f"its token expires at {until:%Y-%m-%d %H:%M}Z",
+        evidence=f"its token expires at {format_utc_minute(until)}",
         advice=NO_ADVICE if ok else remedy,
     )
 
@@ -144,6 +145,6 @@ def check_ssh_certificate(wiring: Wiring, subject: str, reference: str) -> Docto
         "certificate",
         subject,
         ok=ok,
-        evidence=f"valid until {until:%Y-%m-%d %H:%MZ}",
+        evidence=f"valid until {format_utc_minute(until)}",
         advice=NO_ADVICE if ok else remedy,
     )

@@ -50,7 +50,7 @@ async def check_daemon(settings: Settings) -> DoctorCheck:
 
 async def describe_running_daemon(settings: Settings) -> str:
     """Describe the daemon and its embedded server."""
-    message = f"the daemon runs (pid {daemon_status.read_status_file(settings.state / 'daemon.json').get('pid')})"
+    message = f"the daemon runs (pid {daemon_status.read_daemon_record(settings).get('pid')})"
     if settings.inventory.temporal.address:  # an external server has a line of its own
         return message
     from worker.runtime.operations_client import get_server_address  # loads Temporal's client

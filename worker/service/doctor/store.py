@@ -14,6 +14,7 @@ from quorate.inventory.backup_policy import Backup
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, ObjectStores
+from quorate.text.times import format_utc_minute
 from worker.runtime.credential_expiry import read_sas_end
 from worker.runtime.rehearsal_wiring import build_rehearsal_services
 from worker.service.doctor.check import (
@@ -118,7 +119,7 @@ def check_sas_end(sas: str, now: datetime) -> str:
     """Describe the end. It is a warning if the SAS ends within two weeks."""
     if (end := read_sas_end(sas)) is None:
         return "the SAS names no end; a stored access policy may set one"
-    description = f"the SAS {'ends' if end > now else 'has ended'} at {end:%Y-%m-%d %H:%M}Z"
+    description = f"the SAS {'ends' if end > now else 'has ended'} at {format_utc_minute(end)}"
     return (
         description if end - now > SAS_WARNING_PERIOD else WarningText(f"{description}: replace it, or backups fail")
     )

@@ -13,7 +13,7 @@ from activities.durable_files import replace_file
 from worker.inventory_file import HasState, Settings, UnparsedSettings
 from worker.inventory_versions import WatchedFiles
 from worker.runtime.daemon_status import is_daemon_running, is_standby, read_daemon_record
-from worker.runtime.inventory_status import STATUS_FILE, read_inventory_status
+from worker.runtime.inventory_status import STATUS_FILE, read_applied_hash
 from worker.runtime.operation_status import OperationStatus
 from worker.service.health.cluster_summary import ClusterSummary
 from worker.service.health.fleet import FEW_CLUSTERS, Fleet, FleetFilter
@@ -101,7 +101,7 @@ def read_overview_without_parsing(config: Path | None, fleet_filter: FleetFilter
 
 def was_in_force(settings: UnparsedSettings, contents: FleetFile) -> bool:
     """Tell whether the daemon worked by the present contents of the inventory's files when it published."""
-    if (status := read_inventory_status(settings.state)) is None or status.problem or not status.sha256:
+    if not (sha256 := read_applied_hash(settings.state)):
         return False
     try:
         applied_at = (settings.state / STATUS_FILE).stat().st_mtime
@@ -109,7 +109,7 @@ def was_in_force(settings: UnparsedSettings, contents: FleetFile) -> bool:
         return False
     files = WatchedFiles(settings.path, contents.include)  # the hash covers an edit of `include` itself
     return applied_at < contents.published_at and (
-        status.sha256 == files.hash_contents() or status.sha256 == files.follow_include().hash_contents()
+        sha256 == files.hash_contents() or sha256 == files.follow_include().hash_contents()
     )
 
 

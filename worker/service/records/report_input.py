@@ -20,6 +20,8 @@ from quorate.report.trends import PREVIOUS_MAX, TREND_KINDS
 from quorate.runbook_table import get_operation_abilities
 from quorate.runbooks.drill import DataLoss
 from quorate.ssh_signatures import format_fingerprint, parse_signature
+from quorate.text.quantities import format_count
+from quorate.text.times import format_utc_minute
 from worker.runtime.wiring import Wiring
 from worker.service.records.record_lookup import read_local_record
 from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
@@ -108,7 +110,7 @@ def read_stored_provenance(wiring: Wiring, cluster: str, name: str) -> SnapshotP
     signature, is_trusted = check_manifest_signature(wiring, cluster, manifest)
     standing = index.standing(manifest)
     times = (("verified again", standing.verified), ("proved by a restore", standing.restored))
-    events = tuple(f"{what} at {at:%Y-%m-%d %H:%M}Z" for what, at in times if at)
+    events = tuple(f"{what} at {format_utc_minute(at)}" for what, at in times if at)
     return SnapshotProvenance(
         manifest, signature, is_trusted, store.describe_lock(manifest.key), (*events, *standing.words)
     )
@@ -164,7 +166,7 @@ def estimate_restore_loss(wiring: Wiring, record: OperationRecord, plan: Plan, c
         return DataLoss(), f"unknown: {error}"
     loss = account_loss(ticks, snapshot.cluster_id, revision, snapshot_at, stopped_at).estimate(stopped_at)
     count = sum(tick.cluster_id == snapshot.cluster_id for tick in ticks)
-    measurements = f"{count} measurement{'s' if count > 1 else ''} of the revision clock"
+    measurements = f"{format_count(count, 'measurement')} of the revision clock"
     method = measurements if count else "no measurement of the revision clock since then"
     if moment:  # the later revisions may all be heartbeats, so there is no lower bound
         return DataLoss(0.0, round(loss.most_s, 3)), f"the writes after revision {revision}: {method}"

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from quorate.errors import BadInput
+from quorate.text.times import format_utc_minute
 from worker.runtime.credential_expiry import read_sas_end
 from worker.service.setup.dialog import advise_repeat
 from worker.service.setup.files import expand_path
@@ -37,4 +38,4 @@ def describe_sas_end(sas: str) -> str:
     """Say when the SAS ends; "" if it names no end."""
     if (end := read_sas_end(sas)) is None:
         return ""
-    return f"The SAS ends at {end:%Y-%m-%d %H:%M}Z. Write a new one into its file before that, or backups fail."
+    return f"The SAS ends at {format_utc_minute(end)}. Write a new one into its file before that, or backups fail."

@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 from quorate.diagnosis.change_log import describe_change_log, describe_stored_log
 from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions, group_by_version
 from quorate.errors import NoAnswer
-from quorate.text.quantities import format_short_duration, format_size
+from quorate.text.quantities import format_count, format_short_duration, format_size
 from worker.service.health.cluster_health import ClusterHealth, get_process_state
 
 BACKUPS_SHOWN = 5
@@ -48,7 +48,7 @@ def format_versions(health: ClusterHealth) -> str:
     parts = [f"{product} {format_version_groups(each)}" for product, each in versions.items()]
     nodes, silent = health.survey.known_vitals.nodes, health.survey.known_vitals.silent_apis
     if nodes is not None:
-        parts[-1] += f", {nodes} node{'' if nodes == 1 else 's'}"
+        parts[-1] += f", {format_count(nodes, 'node')}"
     return " · ".join([*parts, *([f"no answer in time from {', '.join(silent)}"] if silent else [])])
 
 

@@ -12,7 +12,7 @@ from quorate.engine.site_move import SiteMove
 from quorate.engine.undeletion import Omission, Untouched
 from quorate.link import Link
 from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds, format_size
+from quorate.text.quantities import format_seconds, format_size, join_first
 from worker.service.operations.plans import get_replaced_member
 
 NAMES_SHOWN = 3  # of objects that are left out for the same reason
@@ -260,8 +260,7 @@ def group_by_reason(omissions: Iterable[Omission], shown_max: int = NAMES_SHOWN)
     for each in omissions:
         subjects.setdefault(each.reason, []).append(each.subject)
     for reason, names in subjects.items():
-        more = f" and {len(names) - shown_max} more" if len(names) > shown_max else ""
-        yield f"{', '.join(names[:shown_max])}{more}: {reason}"
+        yield f"{join_first(names, shown_max)}: {reason}"
 
 
 def mark_undo_limits(plan: Plan) -> dict[str, str]:

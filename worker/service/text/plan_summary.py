@@ -13,7 +13,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Untouched
 from quorate.runbook_table import get_runbook
 from quorate.text.actor_names import NOT_VERIFIED
-from quorate.text.quantities import format_size
+from quorate.text.quantities import format_count, format_size, join_first
 from quorate.text.released_strings import reword_step_title
 from worker.service.operations.open_operation import describe_signing_keys
 from worker.service.text.phases import list_phases
@@ -102,10 +102,6 @@ def join_names(names: Sequence[str], word: str = "and") -> str:
     return f"{', '.join(names[:-1])} {word} {names[-1]}" if names[1:] else "".join(names) or "no node"
 
 
-def shorten_names(names: Sequence[str]) -> str:
-    return ", ".join(names[:NAMES_MAX]) + (f" and {len(names) - NAMES_MAX} more" if names[NAMES_MAX:] else "")
-
-
 def list_planned_phases(plan: Plan) -> list[PlannedPhase]:
     steps, planned = {step.key: step for step in plan.chosen.steps}, []
     for number, phase in enumerate(list_phases(plan.chosen.runbook, list(steps)), 1):
@@ -153,7 +149,9 @@ def list_action_facts(plan: Plan) -> Iterator[PlanFact]:
         yield PlanFact("declared off", chosen.powered_off, True)
     elif abilities.restores_files:
         paths = [path for node_plan in chosen.shares for path, _ in node_plan.lays]
-        yield PlanFact("files", [f"{len(paths)} from the bundle of {chosen.snapshot.id}", shorten_names(paths)])
+        yield PlanFact(
+            "files", [f"{len(paths)} from the bundle of {chosen.snapshot.id}", join_first(paths, NAMES_MAX)]
+        )
         yield PlanFact("starts", [", ".join(describe_lay_starts(plan).lines)])
     elif abilities.starts_cluster:
         yield PlanFact("nodes", [describe_frozen_host(plan, node_plan) for node_plan in chosen.shares])
@@ -226,10 +224,12 @@ def list_undelete_facts(plan: Plan) -> Iterator[PlanFact]:
     assert undeletion
     yield PlanFact("from", [describe_undelete_source(plan), *plan.seen])
     if undeletion.keys:
-        yield PlanFact("writes", [f"{count_things(len(undeletion.keys), 'key')}: {shorten_names(undeletion.keys)}"])
+        yield PlanFact(
+            "writes", [f"{format_count(len(undeletion.keys), 'key')}: {join_first(undeletion.keys, NAMES_MAX)}"]
+        )
     yield PlanFact("creates", [summarize_creations(plan)] if undeletion.creates else ())
     completes = [name.format_outside(undeletion.namespace) for name in undeletion.completes]
-    yield PlanFact("links", [f"to their owners again: {shorten_names(completes)}"] if completes else ())
+    yield PlanFact("links", [f"to their owners again: {join_first(completes, NAMES_MAX)}"] if completes else ())
     yield PlanFact("sets off", list(group_by_reason(untouched.effects, shown_max=len(untouched.effects))), True)
     yield PlanFact("waits for", describe_blockers(untouched), True)
     yield PlanFact("warning", plan.losses[len(untouched.lost) :], True)
@@ -248,10 +248,6 @@ def summarize_creations(plan: Plan) -> str:
     kinds = ", ".join(f"{count} {kind}" for kind, count in Counter(name.kind for name in creates).most_common())
     others = sorted({name.namespace for name in creates} - {"", namespace})
     return f"{len(creates)} objects{f', also in {join_names(others)}' if others else ''}: {kinds}"
-
-
-def count_things(count: int, noun: str) -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
 
 
 def describe_other_way(plan: Plan) -> OtherWay | None:
