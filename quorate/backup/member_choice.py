@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping
 
 from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus
+from quorate.etcd.membership import is_corrupt
 
 
 def choose_backup_member(
@@ -49,11 +50,6 @@ def choose_least_damaged_member(seen: Mapping[str, EtcdStatus | NoAnswer], wante
         )
         raise Refusal(f"no member can be backed up, not even as degraded: {said or 'none is a voter'}")
     return max(able, key=lambda name: (not is_corrupt(able[name]), able[name].revision, name))
-
-
-def is_corrupt(seen: EtcdStatus) -> bool:
-    """Whether an alarm CORRUPT names this member, or no particular one."""
-    return any(kind == "CORRUPT" and member in {seen.member_id, "0"} for member, kind in seen.alarms)
 
 
 def find_member_refusal(seen: EtcdStatus | NoAnswer, cluster_id: str, linearizable_revision: int) -> str:

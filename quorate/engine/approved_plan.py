@@ -4,7 +4,7 @@ The digest covers the approvers' keys, so an edit of the inventory cannot make s
 """
 
 import hashlib
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, Literal
 
 from quorate.audit import canonical_json
@@ -252,3 +252,8 @@ class ApprovedPlan:
     def dump_approved_fields(self) -> dict[str, Any]:
         """Return everything that is approved as plain data."""
         return {**dump_covered_fields(self), "store": self.store.url}
+
+
+def assign_step(step: Step, name: str, detail: StepDetail | None = None) -> Step:
+    """Make the step of one member."""
+    return replace(step, key=f"{step.key}:{name}", title=f"{step.title}: {name}", member=name, detail=detail)

@@ -4,9 +4,11 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
+from quorate.errors import NoAnswer
+from quorate.etcd.members import EtcdStatus, ListedMember, MemberStatuses, compute_quorum
 
 UNKNOWN_MEMBER_ID = "0"  # reported by etcd 3.5 if it does not know which member is corrupt
+LAG_ENTRIES_MAX = 5000  # etcd itself refuses writes if it has so many entries to apply
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,4 +115,45 @@ def describe_deciding_zones(zones: Sequence[str]) -> str:
         f"with {votes} of {size} votes in zone {zone}, its loss stops the cluster"
         for zone, votes in sorted(Counter(zones).items())
         if zone and size > 1 and size - votes < compute_quorum(size)
+    )
+
+
+def is_corrupt(seen: EtcdStatus) -> bool:
+    """Whether an alarm CORRUPT names this member, or no particular one."""
+    return any(kind == "CORRUPT" and member in {seen.member_id, "0"} for member, kind in seen.alarms)
+
+
+def find_leader(statuses: MemberStatuses) -> EtcdStatus | None:
+    return next((each for each in statuses.values() if isinstance(each, EtcdStatus) and each.leads), None)
+
+
+def find_spare_problem(name: str, statuses: MemberStatuses) -> str:
+    """Say why the cluster cannot spare a member; "" if it follows, and the others have a quorum without it."""
+    leader = find_leader(statuses)
+    if leader is None:
+        return "no member answers as the leader"
+    status = statuses[name]
+    if isinstance(status, NoAnswer):
+        return f"{name} does not answer: {status}"
+    if status.leads:
+        return f"{name} is the leader"
+    if not is_healthy_voter(status, leader):
+        return f"{name} is not a healthy voter"
+    quorum = compute_quorum(sum(not each.learner for each in leader.members))
+    others = sum(is_healthy_voter(each, leader) for other, each in statuses.items() if other != name)
+    return "" if others >= quorum else f"a quorum needs {quorum} healthy voters, and there are {others} beside {name}"
+
+
+def find_spare_problem_of_all(statuses: MemberStatuses) -> str:
+    """Say why the cluster can spare no member; "" if it can spare one."""
+    problems = [find_spare_problem(name, statuses) for name in sorted(statuses)]
+    return "; ".join(dict.fromkeys(problems)) if all(problems) else ""
+
+
+def is_healthy_voter(status: EtcdStatus | NoAnswer, leader: EtcdStatus) -> bool:
+    return (
+        isinstance(status, EtcdStatus)
+        and (status.cluster_id, status.leader) == (leader.cluster_id, leader.member_id)
+        and not (status.learner or is_corrupt(status))
+        and leader.raft_index - status.raft_applied < LAG_ENTRIES_MAX
     )

@@ -2,6 +2,7 @@
 
 from quorate.engine.gates import GateRule, GateTable, Override, omit_gates
 from quorate.etcd.members import CORRUPTING_VERSIONS, parse_vendor_version
+from quorate.etcd.membership import find_spare_problem_of_all
 from quorate.kubernetes.kubeadm_config import has_local_etcd
 from quorate.kubernetes.kubeadm_record import read_etcd_arguments
 from quorate.node.data.free_space import RESERVE_BYTES, format_mib
@@ -13,7 +14,6 @@ from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.rolling.etcd_pin import explain_unstartable_etcd, read_kubernetes_minor
 from quorate.rolling.rolling_gates import RESTART_GATES
 from quorate.rolling.upgrade_context import UpgradeContext
-from quorate.sandbox.member_choice import find_spare_problem_of_all
 
 KNOWN_MINORS = range(4, 8)
 # The lowest patch from which a minor version may be reached: etcd's upgrade guides.

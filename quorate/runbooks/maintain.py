@@ -25,8 +25,8 @@ from quorate.rolling.maintain_gates import MAINTAIN_GATE_IDS, list_maintain_gate
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
-from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
-from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, READY_STEP, build_api_plan, build_member_plan
+from quorate.runbooks.restore import CLAIM_STEP, READY_STEP, RELEASE_STEP
+from quorate.runbooks.rolling_plan import BACKUP_STEP, COMPARE_STEP, build_api_plan, build_member_plan
 from quorate.text.quantities import format_size
 
 DEFRAGMENT_STEP = Step(

@@ -55,6 +55,7 @@ from quorate.runbooks.restore import (
     EQUIP_STEP,
     FENCE_API_STEP,
     FENCE_STEP,
+    READY_STEP,
     RELEASE_STEP,
     UNBLOCK_STEP,
     UNEQUIP_STEP,
@@ -63,7 +64,6 @@ from quorate.runbooks.restore import (
     insert_before,
     list_etcd_ports,
 )
-from quorate.runbooks.rolling_plan import READY_STEP
 
 REPLACE_STEPS = (
     CLAIM_STEP,

@@ -245,6 +245,14 @@ ROLES_STEP = Step(
 )
 # Added if an aborted operation still claims the nodes.
 INHERIT_STEP = Step("inherit", "Take over the nodes from the aborted operation", "nodes.inherit", patience_s=30)
+READY_STEP = Step(
+    "ready",
+    "Test a write through the API servers",
+    "kubernetes.ready",
+    "cluster",
+    patience_s=120,
+    may_skip=True,
+)
 
 
 def build_survey_probe(cluster: Cluster) -> Probe:

@@ -10,7 +10,7 @@ from itertools import pairwise
 
 from quorate.cluster.data_source import IN_PLACE, STAGED, MemberSource
 from quorate.database.wal import LogPosition
-from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.approved_plan import NodePlan, Step, assign_step
 from quorate.engine.first_member import FirstMember, LastAnswer, WaitingNode
 from quorate.engine.plan import Plan
 from quorate.errors import BadInput
@@ -28,6 +28,7 @@ from quorate.runbooks.replace_member import REPLACE_STEPS, START_MEMBER_API_STEP
 from quorate.runbooks.restore import (
     EQUIP_STEP,
     MEMBER_SNAPSHOT_STEPS,
+    READY_STEP,
     REHEARSAL_STEPS,
     STOP_SOURCE_STEP,
     UNEQUIP_STEP,
@@ -36,7 +37,6 @@ from quorate.runbooks.restore import (
     insert_before,
     list_etcd_ports,
 )
-from quorate.runbooks.rolling_plan import READY_STEP, assign_step
 from quorate.text.quantities import format_seconds
 
 ANSWER_STEP = Step("ask", "Count the keys of the member", "members.ask", "cluster", patience_s=30, is_beside=True)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from quorate.backup.request import BackupRequest
-from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.approved_plan import NodePlan, Step, assign_step
 from quorate.engine.gates import GateRule, Override
 from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.step_detail import StepDetail
@@ -22,20 +22,12 @@ from quorate.restore.node_plans import build_component, build_node_plan
 from quorate.rolling.api_servers import ApiProcess, find_owners, list_api_processes, plan_servers_edit
 from quorate.rolling.rolling_gates import RollingContext
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
-from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
+from quorate.runbooks.restore import CLAIM_STEP, READY_STEP, RELEASE_STEP
 
 BACKUP_STEP = Step("backup", "Back up the cluster", "backup", "cluster", patience_s=3600, expected_s=10)
 LAST_BACKUP_STEP = replace(BACKUP_STEP, key="backup-again", title="Back up the changed cluster")
 COMPARE_STEP = Step(
     "verify", "Verify the members", "members.compare", "cluster", patience_s=300, expected_s=2, may_skip=True
-)
-READY_STEP = Step(
-    "ready",
-    "Test a write through the API servers",
-    "kubernetes.ready",
-    "cluster",
-    patience_s=120,
-    may_skip=True,
 )
 RESTART_STEP = Step(
     "restart",
@@ -57,11 +49,6 @@ RECORD_STEP = Step(
 )
 FIRST_STEPS = (CLAIM_STEP, BACKUP_STEP)
 LAST_STEPS = (COMPARE_STEP, READY_STEP, LAST_BACKUP_STEP, RELEASE_STEP)
-
-
-def assign_step(step: Step, name: str, detail: StepDetail | None = None) -> Step:
-    """Make the step of one member."""
-    return replace(step, key=f"{step.key}:{name}", title=f"{step.title}: {name}", member=name, detail=detail)
 
 
 def build_api_step(case: RollingContext, api: ApiProcess, servers: tuple[str, ...], serving: tuple[str, ...]) -> Step:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.approved_plan import NodePlan, Step, assign_step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
@@ -23,14 +23,7 @@ from quorate.rolling.api_servers import list_api_processes
 from quorate.rolling.authority_gates import AUTHORITY_GATES, AuthorityContext
 from quorate.rolling.certificate_ends import THIS_MACHINE, announce_earlier_ends, group_paths, summarize_ends
 from quorate.runbook_table import get_runbook
-from quorate.runbooks.rolling_plan import (
-    FIRST_STEPS,
-    LAST_STEPS,
-    RESTART_STEP,
-    assign_step,
-    build_rolling_plan,
-    list_node_plans,
-)
+from quorate.runbooks.rolling_plan import FIRST_STEPS, LAST_STEPS, RESTART_STEP, build_rolling_plan, list_node_plans
 from quorate.runbooks.rotate_certificates import CHECK_STEP, LAY_STEP, OWN_STEP, SIGN_STEP, build_renewals
 from quorate.text.times import format_utc_time
 

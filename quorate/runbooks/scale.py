@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 
 from quorate.advice import advise
-from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.approved_plan import NodePlan, Step, assign_step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
@@ -38,15 +38,13 @@ from quorate.rolling.membership_gates import (
 from quorate.runbook_table import get_runbook
 from quorate.runbooks import restore
 from quorate.runbooks.freeze import omit_apis_of
-from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, UNBAR_STEP, UNEQUIP_STEP
+from quorate.runbooks.restore import BAR_STEP, EQUIP_STEP, READY_STEP, UNBAR_STEP, UNEQUIP_STEP
 from quorate.runbooks.rolling_plan import (
     API_STEP,
     COMPARE_STEP,
     FIRST_STEPS,
     LAST_STEPS,
-    READY_STEP,
     RECORD_STEP,
-    assign_step,
     build_api_step,
     build_rolling_plan,
     list_node_plans,

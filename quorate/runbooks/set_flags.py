@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from quorate.comparison.announcements import Announcement
 from quorate.comparison.observations import Kind
-from quorate.engine.approved_plan import Step
+from quorate.engine.approved_plan import Step, assign_step
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
@@ -30,7 +30,6 @@ from quorate.runbooks.rolling_plan import (
     LAST_STEPS,
     RECORD_STEP,
     RESTART_STEP,
-    assign_step,
     build_member_plan,
     build_rolling_plan,
 )

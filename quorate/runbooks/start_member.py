@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
-from quorate.engine.approved_plan import Step
+from quorate.engine.approved_plan import Step, assign_step
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates, omit_gates
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import MemberOptions
@@ -19,7 +19,7 @@ from quorate.rolling.rolling_gates import ROLLING_GATES, RollingContext
 from quorate.runbook_table import get_runbook
 from quorate.runbooks.freeze import build_fence_plan, require_unclaimed
 from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
-from quorate.runbooks.rolling_plan import assign_step, build_member_plan
+from quorate.runbooks.rolling_plan import build_member_plan
 
 START_STEP = Step(
     "start",

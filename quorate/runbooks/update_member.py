@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from quorate.advice import advise
-from quorate.engine.approved_plan import NodePlan, Step
+from quorate.engine.approved_plan import NodePlan, Step, assign_step
 from quorate.engine.gates import GateRule, Override, list_gate_ids, list_gates
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
@@ -29,7 +29,6 @@ from quorate.runbooks.rolling_plan import (
     LAST_STEPS,
     RECORD_STEP,
     RESTART_STEP,
-    assign_step,
     build_api_step,
     build_rolling_plan,
     list_node_plans,

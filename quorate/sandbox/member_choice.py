@@ -5,9 +5,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.advice import advise
-from quorate.backup.member_choice import is_corrupt
 from quorate.errors import NoAnswer, Refusal
-from quorate.etcd.members import EtcdStatus, EtcdTarget, MemberStatuses, compute_quorum
+from quorate.etcd.members import EtcdStatus, EtcdTarget, MemberStatuses
+from quorate.etcd.membership import (
+    find_spare_problem,
+)
 from quorate.node.data.free_space import MIB, compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
 from quorate.remote.guard import parse_claim_holder
@@ -18,7 +20,6 @@ MEMORY_RESERVE_BYTES = 512 * MIB  # stays available to the node when the sandbox
 PROGRAMS_BYTES = 256 * MIB  # for the copies of etcd, its restore tool and kube-apiserver
 EVICTION_PERCENT = 15  # by default a kubelet evicts pods if less than this of its disk is free
 KUBELET_CONFIG = "/var/lib/kubelet/config.yaml"
-LAG_ENTRIES_MAX = 5000  # etcd itself refuses writes if it has so many entries to apply
 
 _READ_ROOM = r"""
 p=$1; while [ ! -d "$p" ]; do p=$(dirname "$p"); done
@@ -218,39 +219,3 @@ def find_other_operation(survey: MemberSurvey) -> str:
         if isinstance(room, NodeRoom) and room.member_holder not in {"", survey.operation}:
             return f"{name} belongs to operation {room.member_holder}"
     return ""
-
-
-def find_leader(statuses: MemberStatuses) -> EtcdStatus | None:
-    return next((each for each in statuses.values() if isinstance(each, EtcdStatus) and each.leads), None)
-
-
-def find_spare_problem(name: str, statuses: MemberStatuses) -> str:
-    """Say why the cluster cannot spare a member; "" if it follows, and the others have a quorum without it."""
-    leader = find_leader(statuses)
-    if leader is None:
-        return "no member answers as the leader"
-    status = statuses[name]
-    if isinstance(status, NoAnswer):
-        return f"{name} does not answer: {status}"
-    if status.leads:
-        return f"{name} is the leader"
-    if not is_healthy_voter(status, leader):
-        return f"{name} is not a healthy voter"
-    quorum = compute_quorum(sum(not each.learner for each in leader.members))
-    others = sum(is_healthy_voter(each, leader) for other, each in statuses.items() if other != name)
-    return "" if others >= quorum else f"a quorum needs {quorum} healthy voters, and there are {others} beside {name}"
-
-
-def find_spare_problem_of_all(statuses: MemberStatuses) -> str:
-    """Say why the cluster can spare no member; "" if it can spare one."""
-    problems = [find_spare_problem(name, statuses) for name in sorted(statuses)]
-    return "; ".join(dict.fromkeys(problems)) if all(problems) else ""
-
-
-def is_healthy_voter(status: EtcdStatus | NoAnswer, leader: EtcdStatus) -> bool:
-    return (
-        isinstance(status, EtcdStatus)
-        and (status.cluster_id, status.leader) == (leader.cluster_id, leader.member_id)
-        and not (status.learner or is_corrupt(status))
-        and leader.raft_index - status.raft_applied < LAG_ENTRIES_MAX
-    )

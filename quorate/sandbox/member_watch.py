@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from quorate.errors import NoAnswer
 from quorate.etcd.disk_latency import DiskStats, compute_mean_fsync_s, has_enough_fsyncs, is_disk_slow
 from quorate.etcd.members import EtcdStatus, MemberStatuses
-from quorate.sandbox.member_choice import MemberPlacement, find_leader, find_spare_problem
+from quorate.etcd.membership import find_leader, find_spare_problem
+from quorate.sandbox.member_choice import MemberPlacement
 
 BAD_READINGS_MAX = 3  # in a row; a single slow write or an election ends nothing
 STALLED_S = 1.0  # a few fsyncs that take so long together are enough to call a disk slow

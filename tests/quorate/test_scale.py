@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from quorate.engine.approved_plan import assign_step
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.options import MemberOptions
 from quorate.engine.plan import Plan
@@ -20,7 +21,7 @@ from quorate.rolling.api_servers import ApiProcess, choose_servers
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
 from quorate.runbooks.migrate import plan_migrate
-from quorate.runbooks.rolling_plan import RESTART_STEP, assign_step, describe_gaps
+from quorate.runbooks.rolling_plan import RESTART_STEP, describe_gaps
 from quorate.runbooks.scale import plan_scale
 from quorate.runbooks.update_member import plan_update
 from tests.support.cluster_states import NO_ANSWER
