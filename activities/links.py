@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import astuple, dataclass, field, replace
 from pathlib import Path
 
-from quorate.link import REQUEST_ROUND_TRIPS, Link
+from quorate.common.link import REQUEST_ROUND_TRIPS, Link
 
 LINKS_FILE = "links.json"
 RELOAD_S = 1.0

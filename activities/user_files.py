@@ -5,7 +5,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
-from quorate.size_limits import join_chunks
+from quorate.common.input_files import join_chunks
 
 FILE_BYTES_MAX = 64 << 20
 CHUNK_BYTES = 64 << 10  # `read` allocates all that it is asked for

@@ -3,7 +3,7 @@
 import io
 import zipfile
 
-from quorate.size_limits import describe_excess
+from quorate.common.input_files import describe_excess
 
 INDEX_BYTES_MAX = 8 << 20  # about 100,000 files
 STREAMED_METHODS = frozenset({zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED})  # it unpacks the others without a limit

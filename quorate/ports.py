@@ -6,26 +6,25 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol
 
-from quorate.audit import AuditedAct
-from quorate.converge import ActRun, ActsDone, ConvergeTarget, Heartbeat
-from quorate.etcd.disk_latency import DiskStats
+from quorate.common.audit import AuditedAct
+from quorate.common.converge import ActRun, ActsDone, ConvergeTarget, Heartbeat
+from quorate.common.incomplete_uploads import IncompleteUpload
+from quorate.common.link import Link
+from quorate.common.ssh_signatures import SshSignature
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
-from quorate.etcd.latencies import MemberLatencies
+from quorate.etcd.key_ranges import GuardedWrite, StoredRecord
+from quorate.etcd.latencies import DiskStats, MemberLatencies
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
 from quorate.etcd.revision_clock import RevisionSample
-from quorate.etcd.transactions import GuardedWrite, StoredRecord
-from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
 from quorate.kubernetes.api_health import ApiHealth
-from quorate.link import Link
 from quorate.node.facts.certificates import Certificate
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.etcd_release import ReleaseProgram
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.known_hosts import HostKey
-from quorate.ssh_signatures import SshSignature
 
 CREATE_ONLY = "create-only"  # the guarantee of a store that a put overwrites nothing
 

@@ -18,14 +18,14 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
 from deploy.lab.binaries import TEMPORAL
+from quorate.admission.scheduled_runs import DueResult
+from quorate.backup_runbooks.backup import BackupResult
+from quorate.drill.prove import BackupComparison, ProveResult
+from quorate.drill.runbook import DrillResult
 from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.node.leftovers import Leftover
-from quorate.runbooks.backup import BackupResult
-from quorate.runbooks.drill import DrillResult
-from quorate.runbooks.prove import BackupComparison, ProveResult
-from quorate.runbooks.tidy import LeftoverDecision
-from quorate.schedule.due_runs import DueResult
+from quorate.restore.tidy import LeftoverDecision
 from tests.support.backup_steps import BackupRun
 from tests.support.backup_with_bundle import BundleBackup, run_bundle_backup
 from tests.support.daemon_workers import run_daemon_workers, scheduled_settings

@@ -10,8 +10,8 @@ import warnings
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice, advise
-from quorate.errors import BadInput, Detached, QuorateError, Unreachable
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput, Detached, QuorateError, Unreachable
 
 if TYPE_CHECKING:
     from worker.cli.common.context import CliContext
@@ -56,7 +56,7 @@ def main() -> None:
 def run_command_line(words: list[str]) -> int:
     """Run the command and return its exit code.
 
-    The codes are those of quorate/errors.py, 1 for a defect of Quorate, and 130 for an interrupt.
+    The codes are those of quorate/common/errors.py, 1 for a defect of Quorate, and 130 for an interrupt.
     """
     from worker.cli.common.context import CliContext
 

@@ -1,27 +1,29 @@
 """Find and load the inventory file."""
 
+import fnmatch
+import hashlib
 import os
 import re
 import shlex
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from activities.path_checks import is_regular_file
-from activities.user_files import read_user_file
-from quorate.advice import Advice, advise
-from quorate.errors import BadInput
+from activities.path_checks import is_regular_file, path_exists
+from activities.user_files import FILE_BYTES_MAX, read_user_file
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput
+from quorate.common.input_files import decode_file_text
 from quorate.inventory.fields import join_some
-from quorate.text.encoding import decode_file_text
-from worker.included_files import read_included
 
-if TYPE_CHECKING:  # it would delay the overview of a large fleet
+if TYPE_CHECKING:
     from quorate.inventory.models import Cluster, Inventory
     from quorate.inventory.parser import FindMistakes
     from quorate.inventory.stores import Store
+
 
 CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
 STATE_DIR_LINE = re.compile(r"""^state_dir:[ \t]*(["']?)(/.*?)\1[ \t]*(?:[ \t]#.*)?$""", re.MULTILINE)
@@ -166,3 +168,115 @@ def salvage_settings(path: Path) -> Settings | None:
         apiVersion="quorate/v1", state_dir=str(unparsed.state), stores={}, clusters={}
     )
     return Settings(unparsed.path, inventory)
+
+
+# Find and read the files that the `include` of an inventory names.
+
+WILDCARD = re.compile(r"[*?[]")
+
+
+def read_included(main: Path, pattern: str) -> dict[str, bytes]:
+    """Read the files of one pattern, by their paths. BadInput if one of them, or a directory, cannot be read."""
+    contents, size_bytes = {}, 0
+    try:
+        for path in list_included(main, pattern):
+            if not is_regular_file(path) and path_exists(path):  # reading a pipe could block for ever
+                raise BadInput(f"{path} is not a file; for a directory, write a pattern such as clusters/*.yaml")
+            contents[str(path)] = data = read_user_file(path)
+            if (size_bytes := size_bytes + len(data)) > FILE_BYTES_MAX:
+                raise BadInput(f"these files are together larger than the limit of {FILE_BYTES_MAX >> 20} MiB")
+    except OSError as error:
+        raise BadInput(f"{error.filename}: {error.strerror}") from error
+    return contents
+
+
+def list_included(main: Path, pattern: str) -> list[Path]:
+    """List the matches of a pattern, without the main file. A relative one begins where that file really is."""
+    real = Path(os.path.realpath(main))
+    paths = match_parts(real.parent, Path(pattern).parts)
+    return [path for path in paths if path.name != real.name or Path(os.path.realpath(path)) != real]
+
+
+def match_parts(path: Path, parts: Sequence[str], *, is_required: bool = True) -> Iterator[Path]:
+    """Match as a shell does, but raise OSError where `glob` would silently leave out the clusters of a directory.
+
+    What a pattern names before its first wildcard is required to exist.
+    """
+    if not parts:
+        yield path
+        return
+    part, *rest = parts
+    if not WILDCARD.search(part):
+        if is_required or (path / part).is_symlink() or path_exists(path / part):
+            yield from match_parts(path / part, rest, is_required=is_required)
+        return
+    with os.scandir(path) as listing:
+        entries = {each.name: each for each in listing if not each.name.startswith(".")}
+    if part == "**":
+        yield from match_parts(path, rest, is_required=False)
+    for name in sorted(fnmatch.filter(entries, part)):
+        if not rest:
+            yield path / name
+        elif entries[name].is_dir(follow_symlinks=part != "**"):
+            yield from match_parts(path / name, parts if part == "**" else rest, is_required=False)
+
+
+# Tell whether the files of an inventory have changed, without parsing them.
+
+FileVersions = tuple[tuple[int, ...], ...]
+
+
+@dataclass(frozen=True, slots=True)
+class WatchedFiles:
+    """The main file, and whatever the patterns of its `include` match at the moment."""
+
+    main: Path
+    include: tuple[str, ...]
+
+    def follow_include(self) -> WatchedFiles:
+        """Take the patterns that the main file has now. The old ones stay while it cannot be read."""
+        from quorate.inventory.assembly import read_main_file  # loads YAML and all models
+
+        try:
+            text = decode_file_text(read_user_file(self.main), "") if is_regular_file(self.main) else ""
+            return replace(self, include=read_main_file(text, "")[1] if "include" in text else ())
+        except OSError, BadInput:
+            return self
+
+    def read_versions(self) -> FileVersions:
+        """Return what changes with every write, rename, removal or change of permissions."""
+        try:
+            return tuple(map(read_file_version, self._list_paths()))
+        except OSError as error:
+            return read_file_version(self.main), (error.errno or 0,)
+
+    def hash_contents(self) -> str:
+        """Return the SHA-256 of a single file, or that of the hashes of several; "" if one cannot be read."""
+        try:
+            paths = self._list_paths()
+            if not all(is_regular_file(path) for path in paths):
+                return ""
+            hashes = [hashlib.sha256(read_user_file(path)).hexdigest() for path in paths]
+        except OSError:
+            return ""
+        return hashlib.sha256("".join(hashes).encode()).hexdigest() if self.include else hashes[0]
+
+    def read_texts(self) -> list[str]:
+        """Read all files, the main one first; none if one of them cannot be read."""
+        try:
+            paths = self._list_paths()
+            are_files = all(is_regular_file(path) for path in paths)
+            return [decode_file_text(read_user_file(path), "") for path in paths] if are_files else []
+        except OSError, BadInput:
+            return []
+
+    def _list_paths(self) -> list[Path]:
+        return [self.main, *(path for pattern in self.include for path in list_included(self.main, pattern))]
+
+
+def read_file_version(path: Path) -> tuple[int, ...]:
+    try:
+        stat = path.stat()
+    except OSError:
+        return ()
+    return stat.st_dev, stat.st_ino, stat.st_size, stat.st_ctime_ns

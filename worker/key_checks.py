@@ -5,12 +5,12 @@ import stat
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from activities.adapters.crypto.signing_key import load_signing_key
-from activities.streams.encryption import decrypt_stream
-from quorate.advice import Advice, advise
-from quorate.backup.untrusted_backups import format_trust_line
-from quorate.errors import Denied, QuorateError, Refusal
-from quorate.text.quantities import format_count
+from activities.adapters.crypto.signatures import load_signing_key
+from activities.streams.codecs import decrypt_stream
+from quorate.backup.signatures import format_trust_line
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import Denied, QuorateError, Refusal
+from quorate.common.quantities import format_count
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 
 if TYPE_CHECKING:

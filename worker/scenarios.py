@@ -4,11 +4,11 @@ from pathlib import Path
 
 from activities.path_checks import is_directory
 from activities.user_files import read_user_file
-from quorate.advice import advise
-from quorate.errors import BadInput
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput
+from quorate.common.input_files import decode_file_text
+from quorate.drill.scenario import Scenario, parse_scenario
 from quorate.inventory.drill_policy import NO_DRILLS, Drills
-from quorate.scenario.fields import Scenario, parse_scenario
-from quorate.text.encoding import decode_file_text
 
 SCENARIO_SUFFIX = ".yaml"
 

@@ -10,8 +10,7 @@ from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 with workflow.unsafe.imports_passed_through():
     from quorate.backup.bundle import StoredBundle
     from quorate.backup.request import BackupRequest
-    from quorate.errors import NearQuota, Refusal
-    from quorate.runbooks.backup import (
+    from quorate.backup_runbooks.backup import (
         BACKUP_STEPS,
         RUNBOOK,
         BackupProgress,
@@ -21,9 +20,10 @@ with workflow.unsafe.imports_passed_through():
         ReadBackResult,
         StreamedSnapshot,
     )
+    from quorate.common.errors import NearQuota, Refusal
+    from workflows.cancellation import is_abandoned
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
     from workflows.timeouts import describe_failure
-    from workflows.uncancellable import is_abandoned
 
 FAILOVER_PATCH = "a backup goes to any store that works"
 NEXT_STORE_S = 1.0  # a backup is named after its second, and a failed one may have left an object under that name

@@ -10,8 +10,8 @@ from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 from temporalio.workflow import ChildWorkflowCancellationType, ChildWorkflowHandle, ParentClosePolicy
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.operation_ids import format_operation_id
-    from quorate.runbook_table import get_lock
+    from quorate.common.operation_ids import format_operation_id
+    from quorate.runbooks.table import get_lock
     from workflows import timeouts
 
 

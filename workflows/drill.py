@@ -12,26 +12,12 @@ from temporalio.exceptions import (
 )
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.advice import advise
-    from quorate.converge import Receipt
-    from quorate.drill.checks import (
-        check_damaged_backup_refused,
-        check_files_unchanged,
-        check_keys_restored,
-        describe_manual_restore,
-    )
-    from quorate.drill.targets import (
-        build_fault_input,
-        choose_fault_members,
-        describe_failed_checks,
-        find_fault_refusal,
-        select_steady_checks,
-    )
-    from quorate.drill.verdict import build_drill_result
-    from quorate.engine.recovery_times import Check, CreatedResource
-    from quorate.errors import Refusal
-    from quorate.runbooks import lay
-    from quorate.runbooks.drill import (
+    from quorate.common.advice import advise
+    from quorate.common.converge import Receipt
+    from quorate.common.errors import Refusal
+    from quorate.drill.faults import HiddenFiles, RebootedMachine, format_manual_removal
+    from quorate.drill.prove import ProveResult
+    from quorate.drill.runbook import (
         API_FILES_TITLE,
         DRILL_STEP_BY_KEY,
         FAULT_STEP_S,
@@ -59,14 +45,27 @@ with workflow.unsafe.imports_passed_through():
         WatchInput,
         WatchResult,
     )
-    from quorate.runbooks.prove import ProveResult
-    from quorate.scenario.fault import HiddenFiles, format_manual_removal
-    from quorate.scenario.fields import Stage
-    from quorate.scenario.reboot import RebootedMachine
+    from quorate.drill.scenario import Stage
+    from quorate.drill.targets import (
+        build_fault_input,
+        choose_fault_members,
+        describe_failed_checks,
+        find_fault_refusal,
+        select_steady_checks,
+    )
+    from quorate.drill.verdict import (
+        build_drill_result,
+        check_damaged_backup_refused,
+        check_files_unchanged,
+        check_keys_restored,
+        describe_manual_restore,
+    )
+    from quorate.engine.recovery_times import Check, CreatedResource
+    from quorate.restore import lay
+    from workflows.cancellation import finish_despite_cancel, is_abandoned
     from workflows.child_operations import format_error
     from workflows.drill_stages import CHILD_ATTEMPTS
     from workflows.drill_watch import LIFT_S, DrillWatch, wait_for_task
-    from workflows.uncancellable import finish_despite_cancel, is_abandoned
 
 SPOIL_S = 1800.0
 SPOIL_TITLES = {"spoil": "make a damaged copy of it", "unspoil": "remove the damaged copy"}

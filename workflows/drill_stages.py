@@ -14,26 +14,14 @@ from temporalio.exceptions import (
 )
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.audit import canonical_json
+    from quorate.admission.scheduled_runs import ScheduleSituation
     from quorate.backup.catalogue import LATEST
+    from quorate.backup_runbooks.backup import BACKUP_WORKFLOW, BackupResult
+    from quorate.common.audit import canonical_json
     from quorate.continuous.moment_choice import MomentChoice
-    from quorate.drill.checks import (
-        check_backup_outcome,
-        check_backup_without_store,
-        check_moment_served,
-        check_operation_outcome,
-        list_manual_decisions,
-    )
     from quorate.drill.own_checks import PASSES, OwnChecks, name_check
-    from quorate.drill.targets import replace_store_endpoint
-    from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
-    from quorate.engine.operation_records import RecordFile
-    from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions
-    from quorate.engine.recovery_times import Check
-    from quorate.inventory.drill_policy import NO_DRILLS
-    from quorate.runbook import Lock
-    from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
-    from quorate.runbooks.drill import (
+    from quorate.drill.prove import PROVE_WORKFLOW, ProveResult
+    from quorate.drill.runbook import (
         DRILL_STEPS,
         LOOK_STEP_S,
         OWN_CHECKS_TITLE,
@@ -47,11 +35,23 @@ with workflow.unsafe.imports_passed_through():
         MistakeInput,
         WatchInput,
     )
-    from quorate.runbooks.prove import PROVE_WORKFLOW, ProveResult
-    from quorate.scenario.fields import Stage
-    from quorate.schedule.due_runs import ScheduleSituation
+    from quorate.drill.scenario import Stage
+    from quorate.drill.targets import replace_store_endpoint
+    from quorate.drill.verdict import (
+        check_backup_outcome,
+        check_backup_without_store,
+        check_moment_served,
+        check_operation_outcome,
+        list_manual_decisions,
+    )
+    from quorate.engine.operation import OperationProgress, OperationResult, StepRecord
+    from quorate.engine.operation_records import RecordFile
+    from quorate.engine.options import LayOptions, ReplacementOptions, RestoreOptions
+    from quorate.engine.recovery_times import Check
+    from quorate.inventory.drill_policy import NO_DRILLS
+    from quorate.runbooks.row import Lock
     from workflows import timeouts
-    from workflows.cancellable_work import CancellableWork
+    from workflows.cancellation import CancellableWork, finish_despite_cancel, is_abandoned
     from workflows.child_operations import (
         BOUND_CHILD,
         ChildRequest,
@@ -59,7 +59,6 @@ with workflow.unsafe.imports_passed_through():
         make_operation_id,
         start_child_operation,
     )
-    from workflows.uncancellable import finish_despite_cancel, is_abandoned
 
 CHILD_ATTEMPTS = 3
 RECOVERY_GOES_ON_REASON = "the time limit of a drill does not cancel a recovery that has begun"

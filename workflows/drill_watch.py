@@ -10,9 +10,8 @@ from temporalio.exceptions import ActivityError
 from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.drill.probe_log import describe_lost_probe, resume_probe_log
-    from quorate.engine.recovery_times import ProbeResult
-    from quorate.runbooks.drill import (
+    from quorate.drill.outage import describe_lost_probe, resume_probe_log
+    from quorate.drill.runbook import (
         DRILL_STEP_BY_KEY,
         LOOK_STEP_S,
         OWN_CHECKS_TITLE,
@@ -22,11 +21,12 @@ with workflow.unsafe.imports_passed_through():
         DrillStepInput,
         WatchResult,
     )
-    from quorate.scenario.fields import Stage
+    from quorate.drill.scenario import Stage
+    from quorate.engine.recovery_times import ProbeResult
     from workflows import timeouts
+    from workflows.cancellation import is_abandoned
     from workflows.child_operations import format_error
     from workflows.drill_stages import DrillStages
-    from workflows.uncancellable import is_abandoned
 
 LIFT_S = 3600.0  # meanwhile a node that does not answer lifts the fault by itself
 

@@ -1,31 +1,37 @@
 """The workflow of a restore of one member first: its joins can be skipped, and a backup runs beside them."""
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.advice import advise
-    from quorate.comparison.announcements import Announcement
+    from quorate.admission.scheduled_runs import FOLLOWER_ACTOR, SERVING_MEMO, ScheduleSituation
+    from quorate.backup_runbooks.backup import BACKUP_WORKFLOW, BackupResult
+    from quorate.cluster.comparison.regressions import Announcement
+    from quorate.common.advice import advise
+    from quorate.common.errors import Corrupt, Refusal
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import AdoptedOperation, OperationError, OperationResult, StepRecord
     from quorate.engine.operation_records import encode_result
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.record_layout import ADMISSION_FILE
     from quorate.engine.step_results import ApiVerification, MemberChange, SourceAnswer, TakenSnapshot
-    from quorate.errors import Corrupt, Refusal
     from quorate.restore import join_recovery
     from quorate.restore.first_member import AdvancedLogs, advise_next_source, compute_new_id, mark_running_members
-    from quorate.restore.virtual_address import describe_api_service
-    from quorate.runbook import Outcome
-    from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
-    from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO, ScheduleSituation
+    from quorate.restore.join_recovery import (
+        ADDRESS_STEP,
+        build_address_input,
+        describe_api_service,
+        describe_virtual_address,
+    )
+    from quorate.runbooks.row import Outcome
     from workflows import timeouts
     from workflows.child_operations import INDEPENDENT_CHILD, make_operation_id, start_child_operation
     from workflows.planned_operation import PlannedOperation
-    from workflows.virtual_address import note_virtual_address
+
 
 SITUATION_S = 10.0
 API_STEPS = frozenset({"start-api", "ready"})  # the first write of Kubernetes waits for them, so no backup runs yet
@@ -245,3 +251,16 @@ def build_admission(plan: Plan) -> OperationResult:
         cluster_id=compute_new_id(plan),
         previous_cluster_id=plan.chosen.cluster_id or plan.chosen.snapshot.cluster_id,
     )
+
+
+# Look for the virtual address beside the steps of a restore. No step waits for the answer.
+
+
+async def note_virtual_address(plan: Plan, turn: int, actor: str, notes: list[str]) -> None:
+    """Add a note if the address is on a node that waits for its join."""
+    if (task := build_address_input(plan, turn, actor)) is None:
+        return
+    options = timeouts.build_step_options(ADDRESS_STEP.patience_s)
+    with suppress(ActivityError):
+        found = await workflow.execute_activity(ADDRESS_STEP.verb, task, result_type=dict[str, str], **options)
+        notes.extend(describe_virtual_address(address, member) for member, address in found.items())

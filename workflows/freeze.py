@@ -5,10 +5,10 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.advice import advise
+    from quorate.common.advice import advise
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
-    from quorate.runbooks.freeze import RUNBOOK
+    from quorate.restore.freeze import RUNBOOK
     from workflows.planned_operation import PlannedOperation
 
 

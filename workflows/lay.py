@@ -5,12 +5,12 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
+    from quorate.common.released_strings import reword_step_title
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_results import LaidFiles
-    from quorate.runbook import Outcome
-    from quorate.runbooks.lay import RUNBOOK, advise_after_lay
-    from quorate.text.released_strings import reword_step_title
+    from quorate.restore.lay import RUNBOOK, advise_after_lay
+    from quorate.runbooks.row import Outcome
     from workflows.planned_operation import PlannedOperation
 
 

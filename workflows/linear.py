@@ -8,7 +8,7 @@ from temporalio.exceptions import ActivityError, ApplicationError
 from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.audit import canonical_json
+    from quorate.common.audit import canonical_json
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationProgress, StepRecord
     from quorate.engine.operation_records import RecordFile

@@ -10,9 +10,9 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_results import Compaction, Defragmentation, QuotaState
-    from quorate.runbook import FULL_OUTCOME
-    from quorate.runbooks.maintain import RUNBOOK
-    from quorate.runbooks.restore import RELEASE_STEP
+    from quorate.restore.runbook import RELEASE_STEP
+    from quorate.rolling.maintain import RUNBOOK
+    from quorate.runbooks.row import FULL_OUTCOME
     from workflows.rolling_operation import RollingOperation
 
 

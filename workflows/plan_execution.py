@@ -13,11 +13,18 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, FailureError, is_cancelled_exception
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.converge import Receipt
+    from quorate.common.converge import Receipt
+    from quorate.common.errors import Busy, NotApproved
+    from quorate.common.released_strings import APPROVED, CANCELLED, UNDO_PREFIX, encode_decision, encode_step_title
     from quorate.diagnosis.option_comparison import judge_other_ways, summarize_losses
-    from quorate.engine.approval import ApprovalCheck, ApprovalVerdict, EmergencyOverride, format_expiry
+    from quorate.engine.approval import (
+        ApprovalCheck,
+        ApprovalVerdict,
+        EmergencyOverride,
+        build_reason_option,
+        format_expiry,
+    )
     from quorate.engine.approved_plan import ApprovedPlan, Step
-    from quorate.engine.decisions import build_reason_option
     from quorate.engine.operation import (
         AdoptedOperation,
         AwaitedApproval,
@@ -35,13 +42,10 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.plan_differences import compare_plans
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-    from quorate.errors import Busy, NotApproved
-    from quorate.runbook import Outcome, Runbook
-    from quorate.runbooks.adopt import format_undo_verb, list_step_files
-    from quorate.text.released_strings import APPROVED, CANCELLED, UNDO_PREFIX, encode_decision, encode_step_title
+    from quorate.restore.adopt import format_undo_verb, list_step_files
+    from quorate.runbooks.row import Outcome, Runbook
     from workflows import timeouts
-    from workflows.decision_log import DecisionLog
-    from workflows.uncancellable import is_abandoned
+    from workflows.cancellation import DecisionLog, is_abandoned
 
 ADOPT_KEY, ADOPT_TITLE = "adopt", encode_step_title("Take over the claims on the nodes")
 REFUSED_UNDO_REASON = "an undo that a node refuses is held"

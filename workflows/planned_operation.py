@@ -2,15 +2,21 @@
 
 import asyncio
 from dataclasses import replace
+from typing import Any
 
 from temporalio import workflow
+from temporalio.common import RetryPolicy
 from temporalio.exceptions import ActivityError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.advice import advise
+    from quorate.cluster.comparison.observations import Look
+    from quorate.cluster.comparison.regressions import Announcement, Comparison
+    from quorate.common.advice import advise
+    from quorate.common.errors import NotApproved
+    from quorate.common.released_strings import ADOPTED, encode_decision, encode_step_title
     from quorate.engine.approval import EmergencyOverride
     from quorate.engine.approved_plan import NO_SNAPSHOT
-    from quorate.engine.before_and_after import LookInput, list_announcements
+    from quorate.engine.before_and_after import LOOK_S, SETTLE_S, LookInput, list_announcements
     from quorate.engine.operation import (
         AdoptedOperation,
         OperationError,
@@ -22,14 +28,13 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation_records import RecordFile, encode_plan, encode_result
     from quorate.engine.plan import Plan
     from quorate.engine.plan_differences import find_void_reason
-    from quorate.errors import NotApproved
+    from quorate.restore.adopt import list_finished_steps
     from quorate.restore.outage import describe_unsent_objects, measure_restore
-    from quorate.runbook import Outcome
-    from quorate.runbooks.adopt import list_finished_steps
-    from quorate.text.released_strings import ADOPTED, encode_decision, encode_step_title
+    from quorate.runbooks.row import Outcome
     from workflows import timeouts
-    from workflows.before_and_after import BeforeAndAfter
+    from workflows.child_operations import format_error
     from workflows.plan_execution import PlanExecution, build_operation_error
+
 
 WAITS_OF_A_SURVEY = 4  # one after another: login, inspection, members, details
 RECORD_BESIDE_PATCH = "without a quorum, the plan is recorded beside the first steps"
@@ -221,3 +226,49 @@ class PlannedOperation(PlanExecution):
 
 def build_not_approved(refusal: str) -> OperationError:
     return OperationError(NotApproved.kind, refusal, exit_code=NotApproved.exit_code)
+
+
+# The look before an operation that changes nodes, and the comparison at its end. Neither can fail the operation.
+
+PATCH = "compare-before-and-after"
+COMPARISON_ATTEMPTS = 3
+
+
+class BeforeAndAfter:
+    """The look runs beside the planning, so that it is over when the first step begins."""
+
+    def __init__(self) -> None:
+        self.task: LookInput | None = None
+        self.first_look: workflow.ActivityHandle[Look] | None = None
+
+    def start_look(self, task: LookInput) -> None:
+        """Start a look, which replaces an earlier one. It is not repeated: a later attempt would see the changes."""
+        if workflow.patched(PATCH):
+            self.task = task
+            self.first_look = workflow.start_activity("comparison.look", task, result_type=Look, **build_options(1))
+            # No result is read after a refusal; asyncio would log the error of such a task.
+            self.first_look.add_done_callback(lambda look: look.cancelled() or look.exception())
+
+    async def wait_for_look(self) -> None:
+        if first_look := self.first_look:
+            await workflow.wait_condition(first_look.done)
+
+    async def look_and_compare(self, announced: tuple[Announcement, ...], *, settle: bool) -> Comparison:
+        """Look again and compare. With `settle`, what seems worse gets some time to recover."""
+        if self.task is None or self.first_look is None:
+            return Comparison(not_compared=("no look from before the operation is known",))
+        try:
+            task = replace(self.task, before=await self.first_look, announced=announced, settle_s=SETTLE_S * settle)
+            comparison: Comparison = await workflow.execute_activity(
+                "comparison.compare", task, result_type=Comparison, **build_options(COMPARISON_ATTEMPTS)
+            )
+        except ActivityError as error:
+            return Comparison(not_compared=(f"the look at the cluster has failed: {format_error(error)}",))
+        return comparison
+
+
+def build_options(attempts: int) -> dict[str, Any]:
+    return {
+        **timeouts.build_step_options(2 * LOOK_S + SETTLE_S),
+        "retry_policy": RetryPolicy(maximum_attempts=attempts),
+    }

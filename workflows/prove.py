@@ -9,12 +9,10 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError
 
 with workflow.unsafe.imports_passed_through():
+    from quorate.common.errors import Busy, Corrupt, Failed
     from quorate.continuous.changes import Moment
     from quorate.drill.own_checks import PASSES
-    from quorate.engine.operation import OperationProgress, StepRecord
-    from quorate.engine.recovery_times import Check
-    from quorate.errors import Busy, Corrupt, Failed
-    from quorate.runbooks.prove import (
+    from quorate.drill.prove import (
         CHECK_STEP,
         CLEAR_ACTIVITY,
         PROVE_STEPS,
@@ -32,12 +30,13 @@ with workflow.unsafe.imports_passed_through():
         describe_moment_problem,
         describe_sandbox_leftover,
     )
-    from quorate.sandbox.api_server import COUNTED_KINDS
+    from quorate.drill.sandbox.api_server import COUNTED_KINDS
+    from quorate.engine.operation import OperationProgress, StepRecord
+    from quorate.engine.recovery_times import Check
     from workflows import timeouts
-    from workflows.cancellable_work import CancellableWork
+    from workflows.cancellation import CancellableWork, finish_despite_cancel
     from workflows.child_operations import format_error
     from workflows.linear import STEP_ATTEMPTS, LinearOperation
-    from workflows.uncancellable import finish_despite_cancel
 
 NO_LIMIT = 0  # no limit except for the step's own time
 STEPS_BY_KEY = {step.key: step for step in (*PROVE_STEPS, CHECK_STEP)}

@@ -5,8 +5,15 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
+    from quorate.backup_runbooks.prune import (
+        PRUNE_STEPS,
+        RUNBOOK,
+        PruneDecision,
+        PruneRequest,
+        PruneResult,
+        PruneStepInput,
+    )
     from quorate.engine.operation import OperationProgress
-    from quorate.runbooks.prune import PRUNE_STEPS, RUNBOOK, PruneDecision, PruneRequest, PruneResult, PruneStepInput
     from workflows.linear import LinearOperation
 
 

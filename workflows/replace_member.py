@@ -7,8 +7,8 @@ from temporalio import workflow
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
-    from quorate.restore.data_locations import describe_data_locations
-    from quorate.runbooks.replace_member import RUNBOOK
+    from quorate.restore.replace_member import RUNBOOK
+    from quorate.restore.undo import describe_data_locations
     from workflows.planned_operation import PlannedOperation
 
 

@@ -6,22 +6,20 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.advice import advise, decode_advice
+    from quorate.common.advice import advise, decode_advice
+    from quorate.common.errors import Corrupt, NotApproved, Refusal
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.step_results import ClientWrites, Delivery, KeyListing, Leftover, TakenSnapshot
-    from quorate.errors import Corrupt, NotApproved, Refusal
-    from quorate.restore.data_locations import describe_data_locations
-    from quorate.restore.estimates import SENDING_STEPS
-    from quorate.restore.exited_member import describe_silenced_members
+    from quorate.restore.extra_steps import keep_approved_listing
     from quorate.restore.join_recovery import describe_left_out, describe_uncompared_keys
-    from quorate.restore.key_listing_step import keep_approved_listing
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
-    from quorate.restore.outage import close_loss_account, measure_client_outage
-    from quorate.runbook import Outcome
-    from quorate.runbooks.restore import RUNBOOK, UPLOAD_STEP
+    from quorate.restore.outage import SENDING_STEPS, close_loss_account, measure_client_outage
+    from quorate.restore.runbook import RUNBOOK, UPLOAD_STEP
+    from quorate.restore.undo import describe_data_locations, describe_silenced_members
+    from quorate.runbooks.row import Outcome
     from workflows.first_member import FirstMemberOperation
     from workflows.plan_execution import UNDO_CHOICES
 

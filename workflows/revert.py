@@ -9,7 +9,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-    from quorate.runbooks.revert import RUNBOOK, WRITE_STEP, RevertStepInput, add_reverted_items
+    from quorate.undelete.revert import RUNBOOK, WRITE_STEP, RevertStepInput, add_reverted_items
     from workflows import timeouts
     from workflows.plan_execution import StepAnswer
     from workflows.planned_operation import PlannedOperation

@@ -8,16 +8,16 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.converge import Receipt
+    from quorate.admission.scheduled_runs import ScheduleSituation
+    from quorate.backup_runbooks.backup import BACKUP_WORKFLOW, BackupResult
+    from quorate.common.converge import Receipt
+    from quorate.common.errors import Busy, Failed
     from quorate.engine.approved_plan import Step
     from quorate.engine.operation import OperationError, OperationResult, StepRecord
     from quorate.engine.options import MemberOptions
     from quorate.engine.plan import Plan
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-    from quorate.errors import Busy, Failed
-    from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
-    from quorate.runbooks.rolling_plan import BACKUP_STEP, LAST_BACKUP_STEP, narrow_backup
-    from quorate.schedule.due_runs import ScheduleSituation
+    from quorate.rolling.rolling_plan import BACKUP_STEP, LAST_BACKUP_STEP, narrow_backup
     from workflows import timeouts
     from workflows.child_operations import BOUND_CHILD, format_error, make_operation_id, start_child_operation
     from workflows.plan_execution import StepAnswer

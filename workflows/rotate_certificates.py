@@ -8,7 +8,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_results import Leftover
-    from quorate.runbooks.rotate_certificates import RUNBOOK
+    from quorate.rolling.rotate_certificates import RUNBOOK
     from workflows.planned_operation import PlannedOperation
 
 

@@ -4,8 +4,8 @@ from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.operation import OperationRequest, OperationResult
-    from quorate.runbook import Runbook
-    from quorate.runbook_table import RUNBOOKS
+    from quorate.runbooks.row import Runbook
+    from quorate.runbooks.table import RUNBOOKS
     from workflows.backup import Backup
     from workflows.drill import Drill
     from workflows.freeze import Freeze

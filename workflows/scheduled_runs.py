@@ -16,14 +16,7 @@ from temporalio import workflow
 from temporalio.exceptions import ActivityError, ChildWorkflowError, WorkflowAlreadyStartedError
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.operation import OperationResult
-    from quorate.runbooks import maintain
-    from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
-    from quorate.runbooks.drill import DRILL_WORKFLOW, DrillResult
-    from quorate.runbooks.prove import PROVE_WORKFLOW, ProveRequest, ProveResult
-    from quorate.runbooks.prune import PRUNE_WORKFLOW, PruneRequest, PruneResult
-    from quorate.runbooks.verify import VERIFY_WORKFLOW, VerifyRequest, VerifyResult
-    from quorate.schedule.due_runs import (
+    from quorate.admission.scheduled_runs import (
         BEGIN_SIGNAL,
         DUE_BACKUP_WORKFLOW,
         DUE_DRILL_WORKFLOW,
@@ -42,6 +35,13 @@ with workflow.unsafe.imports_passed_through():
         build_due_maintenance_result,
         explain_late_maintenance,
     )
+    from quorate.backup_runbooks.backup import BACKUP_WORKFLOW, BackupResult
+    from quorate.backup_runbooks.prune import PRUNE_WORKFLOW, PruneRequest, PruneResult
+    from quorate.backup_runbooks.verify import VERIFY_WORKFLOW, VerifyRequest, VerifyResult
+    from quorate.drill.prove import PROVE_WORKFLOW, ProveRequest, ProveResult
+    from quorate.drill.runbook import DRILL_WORKFLOW, DrillResult
+    from quorate.engine.operation import OperationResult
+    from quorate.rolling import maintain
     from workflows import timeouts
     from workflows.child_operations import INDEPENDENT_CHILD, format_error, make_operation_id, start_child_operation
 

@@ -1,7 +1,7 @@
 """All timeouts and retries of activities.
 
 A step on a node can be repeated at any time, so the step of a killed worker is retried until its time is used up.
-DidNotConverge and refusals are not retried. `activities/engine/attempt_times.py` measures the time where the step
+DidNotConverge and refusals are not retried. `activities/engine/interceptors.py` measures the time where the step
 runs, because Temporal's own timeout would continue while no daemon runs, and would end a large transfer.
 """
 
@@ -22,7 +22,7 @@ from temporalio.exceptions import TimeoutError as TemporalTimeoutError
 from temporalio.workflow import ActivityCancellationType
 
 from quorate.engine.step_budget import UNATTENDED_TIME
-from quorate.schedule.temporal_names import ServerNames
+from quorate.engine.temporal_names import ServerNames
 
 HEARTBEAT = timedelta(seconds=5)  # the daemon sends one every second for each activity
 PLACE_HEARTBEAT = timedelta(minutes=1)  # a shorter one would let a busy machine lose its place to another backup

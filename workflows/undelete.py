@@ -5,14 +5,14 @@ from dataclasses import fields, replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.advice import advise
+    from quorate.common.advice import advise
     from quorate.engine.approval import EmergencyOverride
     from quorate.engine.approved_plan import ApprovedPlan, Step
     from quorate.engine.operation import OperationError, OperationRequest, OperationResult
     from quorate.engine.plan import Plan
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.engine.undeletion import UndeletedObjects
-    from quorate.runbooks.undelete import (
+    from quorate.undelete.runbook import (
         COMPARE_STEP,
         CREATE_STEP,
         PAUSE_STEP,

@@ -11,7 +11,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.options import UpgradeOptions
     from quorate.engine.step_input import ClusterStepInput, NodeStepInput
     from quorate.engine.step_results import V2Check
-    from quorate.runbooks.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP
+    from quorate.rolling.upgrade import RUNBOOK, SANDBOX_VERBS, SOAK_STEP
     from workflows.plan_execution import StepAnswer
     from workflows.rolling_operation import RollingOperation
 

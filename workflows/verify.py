@@ -5,8 +5,7 @@ from dataclasses import replace
 from temporalio import workflow
 
 with workflow.unsafe.imports_passed_through():
-    from quorate.engine.operation import OperationProgress
-    from quorate.runbooks.verify import (
+    from quorate.backup_runbooks.verify import (
         RUNBOOK,
         VERIFY_STEPS,
         DueVerifications,
@@ -14,6 +13,7 @@ with workflow.unsafe.imports_passed_through():
         VerifyResult,
         VerifyStepInput,
     )
+    from quorate.engine.operation import OperationProgress
     from workflows.linear import LinearOperation
 
 

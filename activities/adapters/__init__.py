@@ -1,1 +1,1 @@
-"""One file or folder for each library or protocol. Only the wiring imports them."""
+"""One file or folder for each library or protocol. Only `worker/` imports them."""

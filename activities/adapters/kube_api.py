@@ -12,11 +12,11 @@ from urllib.parse import quote, urlsplit
 
 import urllib3
 
-from activities.adapters.http_answers import read_body
-from activities.adapters.local.kubeconfig_files import read_kubeconfig
+from activities.adapters.http import read_body
+from activities.adapters.local.credential_files import read_kubeconfig
 from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
-from quorate.errors import (
+from quorate.common.errors import (
     AlreadyThere,
     CredentialUnreadable,
     Denied,
@@ -31,15 +31,15 @@ from quorate.kubernetes.api_health import (
     WEBHOOK_KINDS,
     ApiHealth,
     WebhookRejection,
+    describe_failed_checks,
     list_webhook_owners,
     parse_leader_lease,
     parse_webhook_rejection,
 )
 from quorate.kubernetes.kubeconfig import Kubeconfig
-from quorate.kubernetes.readiness import describe_failed_checks
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK, encode_stored_object
 from quorate.kubernetes.taints import format_taint, parse_taint
-from quorate.node.controllers.controller_leases import LEASE_CONTROLLERS
+from quorate.node.controllers import LEASE_CONTROLLERS
 from quorate.ports import (
     CRI_SOCKET_ANNOTATION,
     ApiServerClient,
@@ -48,7 +48,7 @@ from quorate.ports import (
     KubeObjectClient,
     SecretResolver,
 )
-from quorate.undelete.rejections import describe_rejection
+from quorate.undelete.obstacles import describe_rejection
 
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
 LEASES = f"{NAMESPACES}/kube-system/leases"

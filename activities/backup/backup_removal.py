@@ -10,7 +10,6 @@ from pathlib import Path
 from activities.continuous.change_log import ChangeLog
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext, define_step
-from quorate.advice import advise
 from quorate.backup.catalogue import (
     MANIFEST_FILE,
     SNAPSHOT_FILE,
@@ -19,17 +18,11 @@ from quorate.backup.catalogue import (
     read_small_object,
     strip_revision,
 )
-from quorate.backup.cluster_listing import list_hidden_objects
-from quorate.backup.mark_signatures import find_mark_problem
 from quorate.backup.marks import Mark, MarkKind, list_mark_names, write_mark
-from quorate.backup.retention import RetentionContext, RetentionDecision
-from quorate.backup.signed_retention import decide_signed_retention
-from quorate.continuous.log_retention import find_backups_for_moments
-from quorate.engine.operation_records import find_published_snapshots, find_used_snapshots
-from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
-from quorate.ports import ObjectStore
-from quorate.remote.command import Ticket
-from quorate.runbooks.prune import (
+from quorate.backup.retention import RetentionContext, RetentionDecision, decide_signed_retention
+from quorate.backup.signatures import find_mark_problem
+from quorate.backup.store_listing import list_hidden_objects
+from quorate.backup_runbooks.prune import (
     PruneDecision,
     PruneRequest,
     PruneResult,
@@ -41,6 +34,12 @@ from quorate.runbooks.prune import (
     list_stray_times,
     order_removal,
 )
+from quorate.common.advice import advise
+from quorate.common.errors import Denied, Failed, Missing, QuorateError, Unreachable
+from quorate.continuous.log_retention import find_backups_for_moments
+from quorate.engine.operation_records import find_published_snapshots, find_used_snapshots
+from quorate.ports import ObjectStore
+from quorate.remote.command import Ticket
 
 DAY_S = 86400.0  # a snapshot is named after the time of its upload, which is later than the start of its backup
 

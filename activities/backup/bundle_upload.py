@@ -11,24 +11,22 @@ from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext, define_step
 from activities.streams.checksums import StreamChecksum
-from activities.streams.compression import compress_zstd
-from activities.streams.encryption import encrypt_stream
+from activities.streams.codecs import compress_zstd, encrypt_stream
 from quorate.backup import bundle
-from quorate.backup.bundle import NODE_BYTES_MAX, NodeBundle, StoredBundle
-from quorate.backup.bundle_script import build_bundle_script
+from quorate.backup.bundle import NODE_BYTES_MAX, NodeBundle, StoredBundle, build_bundle_script
 from quorate.backup.catalogue import join_key
 from quorate.backup.request import BundleRequest
-from quorate.errors import Corrupt, NoAnswer, QuorateError, Unreachable
-from quorate.link import STEP_ROUND_TRIPS
+from quorate.backup_runbooks.backup import BackupStepInput
+from quorate.common.errors import Corrupt, NoAnswer, QuorateError, Unreachable
+from quorate.common.link import STEP_ROUND_TRIPS
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.processes import API_SERVER_PROGRAM
-from quorate.node.facts.static_pod_state import get_parked_path
-from quorate.node.flags.flag_comparison import mask_flag_value
+from quorate.node.facts.static_pods import get_parked_path
+from quorate.node.flags.unknown_flags import mask_flag_value
 from quorate.node.tar_archive import PackedFile, build_tar_command, unpack_tar
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent
 from quorate.remote.sudo_log import build_sudo_log_refusal
-from quorate.runbooks.backup import BackupStepInput
 
 NODES_AT_ONCE = 4  # each with at most NODE_BYTES_MAX in memory
 NODE_S = 60.0  # for all commands on one node

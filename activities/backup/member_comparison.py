@@ -13,9 +13,11 @@ from activities.engine.services import Services
 from activities.engine.step_context import StepContext
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BackupRequest
-from quorate.cluster.agreement import list_started_voters
-from quorate.errors import Failed, NoAnswer, QuorateError
-from quorate.etcd.hash_comparison import (
+from quorate.backup_runbooks.backup import BackupSource, BackupStepInput, StreamedSnapshot
+from quorate.cluster.data_source import list_started_voters
+from quorate.common.errors import Failed, NoAnswer, QuorateError
+from quorate.common.link import SURVEY_ROUND_TRIPS
+from quorate.etcd.consistency_checks import (
     DIFFERS_TEXT,
     MemberAgreement,
     build_uncompared,
@@ -25,11 +27,9 @@ from quorate.etcd.hash_comparison import (
     may_remember_wrong_hash,
     remembers_hashes,
 )
-from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdTarget, HashKV
-from quorate.link import SURVEY_ROUND_TRIPS
+from quorate.etcd.routine_keys import KUBERNETES_KEY
 from quorate.node.data.data_directory import build_cache_warm_up
-from quorate.runbooks.backup import BackupSource, BackupStepInput, StreamedSnapshot
 
 COMPARE_S = 10.0  # for all members, so that a hash does not delay a backup
 WARM_UP_BYTES_MIN = 32 << 20

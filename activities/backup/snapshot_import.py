@@ -8,17 +8,17 @@ from dataclasses import dataclass, replace
 
 from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImport
 from activities.cluster.snapshot_files import OpenedFile
+from activities.engine.services import StepTracker
 from activities.engine.step_context import begin_step
-from activities.engine.step_tracker import StepTracker
 from activities.streams.checksums import StreamChecksum, check_before_last
 from quorate.backup.catalogue import BackupIndex, Manifest
 from quorate.backup.encryption_consent import needs_earlier_backups, refuse_first_unencrypted
 from quorate.backup.request import BackupRequest
 from quorate.backup.snapshot_file import SnapshotFile
-from quorate.converge import Heartbeat
-from quorate.errors import Corrupt
+from quorate.backup_runbooks.backup import ImportedSnapshot, build_import_input, find_free_second
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Corrupt
 from quorate.remote.command import Ticket
-from quorate.runbooks.backup import ImportedSnapshot, build_import_input, find_free_second
 
 IMPORT_TITLES = {
     "check": "Check the file",

@@ -11,26 +11,31 @@ from datetime import UTC, datetime, timedelta
 from functools import cache, partial
 
 from activities.attempt import AttemptThreads, show_transfer
-from activities.backup.continuity_check import CONTINUITY_CHECK, ContinuityCheck
-from activities.backup.image_program_upload import keep_sandbox_programs
 from activities.backup.member_comparison import MemberComparison
-from activities.backup.member_stream import open_member_stream
-from activities.backup.node_facts import NodeFactsReader
-from activities.backup.setback_check import EarlierBackups, SetbackCheck, prove_setback
-from activities.backup.snapshot_examination import SnapshotExamination
-from activities.backup.snapshot_read_back import CHUNKS_AHEAD, read_back_snapshot
-from activities.backup.throttle import find_defragmenting, note_unwatched_disk, read_disks
-from activities.backup.tool_upload import RestoreToolUpload
+from activities.backup.member_stream import find_defragmenting, note_unwatched_disk, open_member_stream, read_disks
+from activities.backup.program_upload import RestoreToolUpload, keep_sandbox_programs
+from activities.backup.setback_check import (
+    CONTINUITY_CHECK,
+    ContinuityCheck,
+    EarlierBackups,
+    SetbackCheck,
+    prove_setback,
+)
+from activities.backup.snapshot_examination import (
+    CHUNKS_AHEAD,
+    NodeFactsReader,
+    SnapshotExamination,
+    read_back_snapshot,
+)
 from activities.backup.undelivered_backups import note_undelivered
 from activities.backup.upload_cleanup import clean_up_uploads
-from activities.cluster.link_survey import LinkSurveyor
+from activities.cluster.link_watch import LinkSurveyor
 from activities.cluster.queries import ask_all, try_asking
-from activities.engine.services import Services
+from activities.engine.services import Services, StepTracker, track_nothing
 from activities.engine.step_context import StepContext, define_step
-from activities.engine.step_tracker import StepTracker, track_nothing
 from activities.engine.store_group import StoreGroup, ask_stores
 from activities.streams.checksums import StreamChecksum, drain_stream
-from activities.streams.compression import ZSTD_LEVEL, compress_zstd
+from activities.streams.codecs import ZSTD_LEVEL, compress_zstd
 from activities.streams.pipeline import (
     StreamFilter,
     prefetch_chunks,
@@ -50,20 +55,12 @@ from quorate.backup.catalogue import (
     read_small_object,
 )
 from quorate.backup.encryption_consent import needs_earlier_backups, refuse_first_unencrypted
-from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.member_choice import choose_backup_member, choose_least_damaged_member, list_member_problems
-from quorate.backup.merged_index import merge_indexes
+from quorate.backup.recovery_kit import lacked_ca_keys
 from quorate.backup.request import BackupRequest
-from quorate.backup.site_loss import lacked_ca_keys
-from quorate.engine.operation_records import load_lineages
-from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
-from quorate.etcd.hash_comparison import order_hash_requests
-from quorate.etcd.members import EtcdStatus, EtcdTarget
-from quorate.inventory.backup_policy import Lock
-from quorate.inventory.stores import Store
-from quorate.ports import DiskStatsReader, EtcdClients, KeySigner, ObjectStore, UploadRegistry
-from quorate.remote.command import Ticket
-from quorate.runbooks.backup import (
+from quorate.backup.signatures import sign_manifest
+from quorate.backup.store_listing import merge_indexes
+from quorate.backup_runbooks.backup import (
     BackupResult,
     BackupSource,
     BackupStepInput,
@@ -74,8 +71,15 @@ from quorate.runbooks.backup import (
     build_manifest,
     list_backup_notes,
 )
-from quorate.runbooks.backup_quorum_check import explain_failed_reads, require_timely_answer
-from quorate.runbooks.backup_shrink_check import find_backup_baseline
+from quorate.backup_runbooks.backup_checks import explain_failed_reads, find_backup_baseline, require_timely_answer
+from quorate.common.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Refusal, Unreachable
+from quorate.engine.operation_records import load_lineages
+from quorate.etcd.consistency_checks import order_hash_requests
+from quorate.etcd.members import EtcdStatus, EtcdTarget
+from quorate.inventory.backup_policy import Lock
+from quorate.inventory.stores import Store
+from quorate.ports import DiskStatsReader, EtcdClients, KeySigner, ObjectStore, UploadRegistry
+from quorate.remote.command import Ticket
 
 RATE_SAMPLE_S, RATE_SAMPLE_BYTES = 1.0, 4 << 20
 LISTING_S = 1.0

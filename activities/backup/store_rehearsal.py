@@ -2,41 +2,110 @@
 
 import os
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from activities.backup.backup_removal import PruneActivities
-from activities.backup.sample_store import SAMPLE_FOLDER, SampleStore, list_cluster_folders
 from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImport
 from activities.continuous.change_log import ChangeLog, open_change_log
 from activities.continuous.log_upkeep import LogTidying, UpkeepResult
-from activities.engine.services import Services
+from activities.engine.services import Services, track_nothing
 from activities.engine.step_context import begin_step
-from activities.engine.step_tracker import track_nothing
+from activities.engine.store_wrappers import StoreWrapper
 from activities.streams.snapshot_reader import verify_snapshot
-from quorate.advice import advise
-from quorate.audit import AuditedAct
 from quorate.backup.catalogue import Manifest
-from quorate.backup.cluster_listing import list_cluster_objects
 from quorate.backup.marks import parse_name_time
 from quorate.backup.request import BackupRequest
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
+from quorate.backup.store_listing import list_cluster_objects
+from quorate.backup_runbooks.backup import ImportedSnapshot, build_import_input
+from quorate.backup_runbooks.prune import PruneRequest, PruneStepInput, build_prune_decision
+from quorate.common.advice import advise
+from quorate.common.audit import AuditedAct
+from quorate.common.converge import ActRun, Heartbeat
+from quorate.common.errors import Denied, Failed, QuorateError
+from quorate.common.incomplete_uploads import IncompleteUpload
+from quorate.common.times import format_compact_time
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.segment import format_log_prefix
-from quorate.converge import ActRun
-from quorate.database.sample_snapshot import SAMPLE_KEY, SAMPLE_REVISION, build_sample_snapshot
-from quorate.errors import Denied, Failed, QuorateError
+from quorate.etcd.database.tree_writer import SAMPLE_KEY, SAMPLE_REVISION, build_sample_snapshot
 from quorate.inventory.backup_policy import Retention
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
-from quorate.ports import AuditJournal, ObjectStore, ObjectStores
+from quorate.ports import AuditJournal, ObjectStore, ObjectStores, StoredObject
 from quorate.remote.command import Ticket
-from quorate.runbooks.backup import ImportedSnapshot, build_import_input
-from quorate.runbooks.prune import PruneRequest, PruneStepInput, build_prune_decision
-from quorate.text.times import format_compact_time
+
+# The part of a store in which `doctor` rehearses.
+
+SAMPLE_FOLDER, SAMPLE_SUFFIX = "canary/", ".sample"
+
+
+def list_cluster_folders(cluster: str) -> tuple[str, str]:
+    return f"{cluster}/", format_log_prefix(cluster)
+
+
+@dataclass(frozen=True, slots=True)
+class SampleStore(StoreWrapper):
+    """Stores `CLUSTER/KEY` as `CLUSTER/canary/RUN/KEY.sample`, and the keys of the change log in the same way.
+
+    So the sample needs the rights of the cluster's own folders, and no version of Quorate takes it for a backup.
+    """
+
+    cluster: str
+    run: str
+    written_keys: set[str] = field(default_factory=set)  # that were not removed
+
+    def at(self, settings: Store) -> ObjectStore:  # noqa: ARG002 - of the port ObjectStores
+        return self
+
+    def put(self, key: str, chunks: Iterable[bytes], tick: Heartbeat) -> StoredObject:
+        stored = self.store.put(self._locate_key(key), chunks, tick)
+        self.written_keys.add(key)
+        return replace(stored, key=key)
+
+    def get(self, key: str) -> Iterator[bytes]:
+        return self.store.get(self._locate_key(key))
+
+    def ls(self, prefix: str, *, skip: str = "") -> tuple[StoredObject, ...]:
+        listing = self.store.ls(self._locate_prefix(prefix), skip=skip and self._locate_prefix(skip))
+        return tuple(replace(each, key=self._shorten_key(each.key)) for each in listing)
+
+    def list_unfinished_uploads(self, prefix: str) -> tuple[IncompleteUpload, ...]:
+        return self.store.list_unfinished_uploads(self._locate_prefix(prefix))
+
+    def remove(self, key: str) -> None:
+        self.store.remove(self._locate_key(key))
+        self.written_keys.discard(key)
+
+    def remove_many(self, keys: Collection[str]) -> None:
+        self.store.remove_many([self._locate_key(key) for key in keys])
+        self.written_keys.difference_update(keys)
+
+    def lock(self, key: str, until: datetime, mode: LockMode) -> None:
+        self.store.lock(self._locate_key(key), until, mode)
+
+    def describe_lock(self, key: str) -> str:
+        return self.store.describe_lock(self._locate_key(key))
+
+    def list_hidden_keys(self, prefix: str, *, skip: str = "") -> tuple[str, ...]:
+        keys = self.store.list_hidden_keys(self._locate_prefix(prefix), skip=skip and self._locate_prefix(skip))
+        return tuple(map(self._shorten_key, keys))
+
+    def _locate_prefix(self, prefix: str) -> str:
+        (folder,) = filter(prefix.startswith, list_cluster_folders(self.cluster))
+        return f"{folder}{SAMPLE_FOLDER}{self.run}/{prefix.removeprefix(folder)}"
+
+    def _locate_key(self, key: str) -> str:
+        return self._locate_prefix(key) + SAMPLE_SUFFIX
+
+    def _shorten_key(self, key: str) -> str:
+        return key.replace(f"/{SAMPLE_FOLDER}{self.run}/", "/", 1).removesuffix(SAMPLE_SUFFIX)
+
+
+# Run the code of a backup, the change log, a listing, a fetch, a lock and a prune on a sample in a store.
 
 LARGE_BYTES = 5 << 20  # with its pages, a little more than one part of an upload to S3
 LISTING_S, POLL_S = 15.0, 0.5

@@ -6,8 +6,8 @@ from hashlib import sha256
 from activities.engine.services import Services
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import FIRST_STORE, BackupRequest
-from quorate.backup.undelivered import COPY_STEP_S, UndeliveredBackup
-from quorate.errors import Failed
+from quorate.backup.store_listing import COPY_STEP_S, UndeliveredBackup
+from quorate.common.errors import Failed
 
 
 def note_undelivered(

@@ -10,8 +10,8 @@ manifest. So their owner is unknown: they stay for the hour, and are no sign of 
 from contextlib import suppress
 
 from quorate.backup.catalogue import ENCRYPTED_SNAPSHOT_FILE, SNAPSHOT_FILE
-from quorate.errors import QuorateError
-from quorate.incomplete_uploads import UPLOAD_IDLE_S_MAX, IncompleteUpload, UploadOwner, find_upload_owner
+from quorate.common.errors import QuorateError
+from quorate.common.incomplete_uploads import UPLOAD_IDLE_S_MAX, IncompleteUpload, UploadOwner, find_upload_owner
 from quorate.ports import ObjectStore, UploadRegistry
 
 

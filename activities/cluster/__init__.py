@@ -1,1 +1,1 @@
-"""Survey clusters, make plans, read the catalogue of a store, and run `defrag`."""
+"""Survey and discover clusters, read the catalogue of a store, and run `defrag`."""

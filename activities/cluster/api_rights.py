@@ -2,13 +2,12 @@
 
 from dataclasses import dataclass, field
 
-from activities.cluster.queries import ask_all
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.queries import ForwardedApis, ask_all
 from activities.links import MeasuredLinks
-from quorate.advice import advise
-from quorate.errors import Denied, Forbidden, NoAnswer, QuorateError, Refusal
+from quorate.common.advice import advise
+from quorate.common.errors import Denied, Forbidden, NoAnswer, QuorateError, Refusal
+from quorate.common.link import SURVEY_ROUND_TRIPS
 from quorate.inventory.models import Cluster
-from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.supervision.supervised_processes import may_any_be_from_kubeadm
 from quorate.ports import ApiServerClient, ApiServerClients
 from quorate.remote.command import build_node

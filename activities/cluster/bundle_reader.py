@@ -3,17 +3,16 @@
 from collections.abc import Iterator
 
 from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
-from activities.streams.compression import decompress_zstd
-from activities.streams.damage_check import DamageCheck
-from activities.streams.encryption import decrypt_stream
-from quorate.advice import advise
+from activities.streams.codecs import decompress_zstd, decrypt_stream
+from activities.streams.snapshot_reader import DamageCheck
 from quorate.backup.catalogue import Manifest, ManifestBundle
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Corrupt, Denied, Missing, Refusal
+from quorate.common.input_files import limit_chunks
 from quorate.engine.approved_plan import BundleRef, SnapshotRef
-from quorate.errors import BadInput, Corrupt, Denied, Missing, Refusal
 from quorate.ports import Cipher, ObjectStore
-from quorate.site.bundle_contents import BundleContents, parse_bundle
-from quorate.site.server_files import find_newest_token
-from quorate.size_limits import limit_chunks
+from quorate.restore.site.bundle_contents import BundleContents, parse_bundle
+from quorate.restore.site.server_files import find_newest_token
 
 BUNDLE_BYTES_MAX = 512 << 20  # its readers hold all of it, and its hash is known only at the end
 

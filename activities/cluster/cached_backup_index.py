@@ -19,9 +19,9 @@ from quorate.backup.catalogue import (
     read_small_object,
     select_manifests,
 )
-from quorate.backup.cluster_listing import list_cluster_objects
-from quorate.backup.mark_signatures import CheckedListing, MarkCheck
-from quorate.errors import Archived, Corrupt, Missing, QuorateError
+from quorate.backup.signatures import CheckedListing, MarkCheck
+from quorate.backup.store_listing import list_cluster_objects
+from quorate.common.errors import Archived, Corrupt, Missing, QuorateError
 from quorate.ports import CachedStore, ObjectStore, RememberedManifest, StoreCache, StoredObject
 
 MANIFEST_READERS = 16  # the S3 adapter has a connection for each

@@ -4,14 +4,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from activities.cluster.queries import PARALLEL, try_asking
-from quorate.engine.first_member import format_skip_file
-from quorate.errors import CommandFailed, Unreachable
+from quorate.common.errors import CommandFailed, Unreachable
+from quorate.engine.approved_plan import format_skip_file
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import NodeClaim
 from quorate.node.facts.probe import Probe
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Command, Node, build_node
-from quorate.runbooks.adopt import (
+from quorate.restore.adopt import (
     PLAN_FILE,
     TAKEN_FILE,
     ClaimRecord,

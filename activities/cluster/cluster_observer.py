@@ -1,15 +1,18 @@
 """Observe what works in a cluster: on every machine and through every API server, all at the same time."""
 
+import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
-from activities.cluster.queries import ask_all
-from activities.cluster.tunnels import ForwardedApis
-from activities.cluster.unread_certificates import add_unread_certificates
+from activities.cluster.fresh_plans import FreshPlans
+from activities.cluster.node_details import add_unread_certificates
+from activities.cluster.queries import ForwardedApis, ask_all
+from activities.engine.deadlines import start_deadline
+from activities.engine.registration import define_activity
 from activities.links import MeasuredLinks
-from quorate.comparison import kubernetes_observations, node_observations
-from quorate.comparison.observations import (
+from quorate.cluster.comparison import observations
+from quorate.cluster.comparison.observations import (
     NO_SECRETS,
     NODE_KINDS,
     NOT_READY,
@@ -22,15 +25,29 @@ from quorate.comparison.observations import (
     Observation,
     merge_looks,
 )
-from quorate.errors import Forbidden, NoAnswer, QuorateError, Unreachable
+from quorate.cluster.comparison.regressions import (
+    Comparison,
+    Verdict,
+    add_unset_fields,
+    compare_looks,
+    describe_differences,
+    list_unknown_reasons,
+)
+from quorate.common.converge import Clock, Heartbeat
+from quorate.common.errors import Forbidden, NoAnswer, QuorateError, Unreachable
+from quorate.common.link import SURVEY_ROUND_TRIPS
+from quorate.engine.before_and_after import LOOK_S, LookInput
 from quorate.inventory.machines import ApiServer, Member
 from quorate.inventory.models import Cluster
-from quorate.kubernetes.kubeadm_fields import RunningImages
-from quorate.kubernetes.readiness import ETCD_CHECK_PASSES
-from quorate.link import SURVEY_ROUND_TRIPS
-from quorate.node.facts.file_users import build_user_listing, parse_file_users
+from quorate.kubernetes.api_health import ETCD_CHECK_PASSES
+from quorate.kubernetes.kubeadm import RunningImages
 from quorate.node.facts.probe import NodeState
-from quorate.node.facts.running_services import build_service_listing, parse_service_listing
+from quorate.node.facts.running_services import (
+    build_service_listing,
+    build_user_listing,
+    parse_file_users,
+    parse_service_listing,
+)
 from quorate.ports import ApiServerClient, Certificates, RemoteNodes
 from quorate.remote.command import Command, Node, build_node
 
@@ -48,7 +65,7 @@ class ClusterObserver:
 
     def look(self, cluster: str, settings: Cluster, *, within_s: float) -> Look:
         """Observe everything. What fails, or does not answer in time, becomes a gap."""
-        unasked = Look(gaps=tuple(kubernetes_observations.list_unasked_api_servers(settings)))
+        unasked = Look(gaps=tuple(observations.list_unasked_api_servers(settings)))
         return merge_looks((self._look(cluster, settings, None, within_s), unasked))
 
     def look_again(
@@ -74,25 +91,25 @@ class ClusterObserver:
         return merge_looks((*(look for _, look in seen), Look(gaps=tuple(gaps)), api_look.result(), objects))
 
     def _observe_node(self, settings: Cluster, node: Node, earlier: Earlier) -> tuple[NodeState, Look]:
-        state = self.hosts.survey(node, node_observations.build_node_probe(settings, node.name))
+        state = self.hosts.survey(node, observations.build_node_probe(settings, node.name))
         state = add_unread_certificates(self.hosts, node, settings, state)
         certificates = {
             path: tuple(filter(None, map(self.certificates.read, pems))) for path, pems in state.signs.pems.items()
         }
-        uses = node_observations.list_known_uses(earlier or (), node.name)
-        if earlier is None and (files := node_observations.list_replaceable_files(settings, state)):
+        uses = observations.list_known_uses(earlier or (), node.name)
+        if earlier is None and (files := observations.list_replaceable_files(settings, state)):
             users = parse_file_users(self._read(node, build_user_listing(files)))
-            uses = node_observations.select_file_uses(users, certificates)
+            uses = observations.select_file_uses(users, certificates)
         running = parse_service_listing(self._read(node, build_service_listing(uses)))
         settings_look = Look(
             (
-                *node_observations.observe_certificates(node.name, state, certificates),
-                *node_observations.observe_quota(settings, node.name, state),
+                *observations.observe_certificates(node.name, state, certificates),
+                *observations.observe_quota(settings, node.name, state),
             )
         )
         had_pods = any(each.node == node.name and each.kind in {Kind.STATIC_POD, Kind.POD} for each in earlier or ())
         expects_pods = had_pods or bool(state.programs.manifests)
-        services = node_observations.observe_services(settings, node.name, running, uses, expects_pods=expects_pods)
+        services = observations.observe_services(settings, node.name, running, uses, expects_pods=expects_pods)
         return state, merge_looks((services, settings_look))
 
     def _read(self, node: Node, command: Command) -> str:
@@ -111,7 +128,7 @@ class ClusterObserver:
         answers = ask_all(urls, lambda url: self._ask_api(settings, nodes, url, check_api_server), within_s)
         return Look(
             tuple(
-                Observation(Kind.API_SERVER, kubernetes_observations.find_url_machine(settings, url), url, *each)
+                Observation(Kind.API_SERVER, observations.find_url_machine(settings, url), url, *each)
                 for url, each in answers.items()
                 if not isinstance(each, NoAnswer)
             ),
@@ -136,9 +153,9 @@ class ClusterObserver:
         if not ready_urls:
             return Look(gaps=(Gap(OBJECT_KINDS, "", "no API server was ready to show the objects of Kubernetes"),))
         recorded = any(each.kind is Kind.KUBEADM for each in earlier or ())
-        images = kubernetes_observations.find_running_images(states)
+        images = observations.find_running_images(states)
         readers: dict[str, Callable[[ApiServerClient], Look]] = {
-            "the list of Nodes": lambda api: kubernetes_observations.observe_node_marks(
+            "the list of Nodes": lambda api: observations.observe_node_marks(
                 settings, api.nodes(cached=True), earlier or ()
             ),
             "kubeadm's record": lambda api: observe_kubeadm_record(api, images, seen_before=recorded),
@@ -171,7 +188,7 @@ def select_sources(sources: Iterable[str], earlier: Earlier, get_source: Callabl
 def observe_kubeadm_record(api: ApiServerClient, images: RunningImages, *, seen_before: bool) -> Look:
     """Read the record. Without static pods there may be none, so a missing permission is not worth a word."""
     try:
-        return Look(tuple(kubernetes_observations.observe_kubeadm_record(api.read_kubeadm_config(), images)))
+        return Look(tuple(observations.observe_kubeadm_record(api.read_kubeadm_config(), images)))
     except Forbidden:
         if images == RunningImages() and not seen_before:
             return Look()
@@ -201,3 +218,38 @@ def find_error(call: Callable[[], None]) -> QuorateError | None:
             raise
         return error
     return None
+
+
+# Look at what works in a cluster before an operation, and compare at its end. Nothing is changed.
+
+POLL_S = 2.0
+PASSING_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.API_SERVER)  # may recover by themselves
+
+
+@dataclass(frozen=True)
+class ComparisonActivities:
+    observer: ClusterObserver
+    tick: Heartbeat
+    clock: Clock = time
+    fresh_plans: FreshPlans = field(default_factory=FreshPlans)
+
+    @define_activity("comparison.look")
+    def look(self, task: LookInput) -> Look:
+        if begun_look := self.fresh_plans.take_look(task):
+            return begun_look.result()
+        return self.observer.look(task.cluster, task.settings, within_s=LOOK_S)
+
+    @define_activity("comparison.compare")
+    def compare(self, task: LookInput) -> Comparison:
+        """Look again while something seems worse: an API server needs a moment to find a restarted etcd."""
+        before, deadline = task.before or Look(), start_deadline(self.clock, task.settle_s, self.tick)
+        accepted = [each for each in task.announced if not each.new]
+        compared = [each for each in before.observations if not any(one.covers(each) for one in accepted)]
+        while True:
+            after = self.observer.look_again(task.cluster, task.settings, tuple(compared), within_s=LOOK_S)
+            differences = compare_looks(add_unset_fields(before, after), after, task.announced)
+            worse = describe_differences(task.cluster, task.settings, differences, Verdict.WORSE)
+            if deadline.is_over or not any(each.kind in PASSING_KINDS for each in worse):
+                starting = describe_differences(task.cluster, task.settings, differences, Verdict.STARTING)
+                return Comparison(worse, starting, tuple(list_unknown_reasons(before, after, differences)))
+            deadline.pause(worse[0].message, POLL_S)

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from activities.engine.audited import AuditWriter
-from quorate.errors import DidNotConverge, QuorateError
+from quorate.common.errors import DidNotConverge, QuorateError
 from quorate.etcd.defragmentation import (
     NOSPACE_ALARM,
     DefragmentedMember,
@@ -14,10 +14,8 @@ from quorate.etcd.defragmentation import (
     list_nospace_members,
     list_tight_members,
 )
-from quorate.etcd.leadership import choose_successor
 from quorate.etcd.members import EtcdStatus, EtcdTarget
-from quorate.etcd.membership import order_leader_last
-from quorate.etcd.readiness import LAG_MAX
+from quorate.etcd.membership import LAG_MAX, choose_successor, order_leader_last
 from quorate.ports import EtcdClients
 
 BACK_S = 60.0  # for a member to answer again and to catch up

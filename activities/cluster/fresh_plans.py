@@ -10,8 +10,8 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from threading import Lock
 
-from quorate.comparison.observations import Look
-from quorate.converge import Clock
+from quorate.cluster.comparison.observations import Look
+from quorate.common.converge import Clock
 from quorate.engine.before_and_after import LookInput
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan

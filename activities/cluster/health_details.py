@@ -5,10 +5,9 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any
 
-from activities.cluster.queries import try_asking
-from activities.cluster.tunnels import ForwardedApis, Tunnels, read_metrics, tunnel_to_api_server
-from quorate.engine.member_scans import is_scan_unnoticed
-from quorate.errors import NoAnswer, QuorateError, Unreachable
+from activities.cluster.queries import ForwardedApis, Tunnels, read_metrics, try_asking, tunnel_to_api_server
+from quorate.common.errors import NoAnswer, QuorateError, Unreachable
+from quorate.engine.gates import is_scan_unnoticed
 from quorate.etcd.latencies import NODE_RECORDS, ClusterVitals, MemberLatencies
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.models import Cluster

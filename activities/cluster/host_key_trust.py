@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 
 from activities.engine.audited import AuditWriter, OpenJournal
-from quorate.advice import advise
-from quorate.converge import Clock
-from quorate.errors import HostKeyChanged, HostKeyUnknown, QuorateError, Refusal
+from quorate.common.advice import advise
+from quorate.common.converge import Clock
+from quorate.common.errors import HostKeyChanged, HostKeyUnknown, QuorateError, Refusal
 from quorate.ports import HostKeyReader, KnownHosts
 from quorate.remote.command import Node, Ticket
 from quorate.remote.known_hosts import (

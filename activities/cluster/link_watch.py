@@ -1,15 +1,20 @@
-"""Tell a link that drops from a node that is off: during a drop, no node answers at all."""
+"""Measure the link to a cluster's nodes, and tell a link that drops from a node that is off."""
 
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
+from activities.cluster.queries import ask_all
 from activities.links import MeasuredLinks
 from quorate.cluster.late_answers import LONGER_LOOK_S
-from quorate.errors import QuorateError
-from quorate.link import SURVEY_ROUND_TRIPS, Link
+from quorate.common.errors import QuorateError
+from quorate.common.link import SURVEY_ROUND_TRIPS, Link
 from quorate.remote.command import Node
+
+# Tell a link that drops from a node that is off: during a drop, no node answers at all.
 
 TRIES_MAX = 3
 LOGIN_ROUND_TRIPS = 7
@@ -113,3 +118,36 @@ def repeat_after_drop[T](
         report_progress("the link to the nodes was down; asking again")
         forget_silence()
     return work()
+
+
+# Measure the rate of the link to a cluster's nodes. Every SSH connection measures the round trip by itself.
+
+
+@dataclass(frozen=True, slots=True)
+class LinkSurveyor:
+    links: MeasuredLinks
+    measure_rate: Callable[[Sequence[Node]], float]
+    measure_round_trip: Callable[[Node], None]
+    ping: Callable[[Node], bool] = lambda _node: True
+
+    def start_round_trips(self, nodes: Sequence[Node]) -> None:
+        """Connect to the nodes whose round trip is unknown, and do not wait for that."""
+        unknown = {each.name: each for each in nodes if not self.links.get_link(each.host).round_trip_s}
+        ask_all(unknown, lambda name: self.measure_round_trip(unknown[name]), within_s=0)
+
+    def build_watch(self, nodes: Sequence[Node]) -> LinkWatch:
+        return LinkWatch(self.links, self.ping, nodes, LinkWaits())
+
+    def measure_link(self, nodes: Sequence[Node]) -> Link:
+        hosts = [each.host for each in nodes]
+        self.links.note_rate(hosts, self.measure_rate(nodes))
+        return self.links.find_farthest(hosts)
+
+    def renew_rate(self, nodes: Sequence[Node], *, busy_since: float = math.inf) -> None:
+        """Measure a link that is not local, unless its rate is known and recent. After a failure it stays unknown.
+
+        A measurement after `busy_since` has shared the link with a transfer, so it does not count.
+        """
+        if any(self.links.get_link(each.host).needs_rate(time.time(), busy_since) for each in nodes):
+            with suppress(QuorateError):
+                self.measure_link(nodes)

@@ -7,27 +7,28 @@ from functools import cache
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import ask_all, try_asking
 from activities.engine.audited import AuditedHosts
-from activities.streams.compression import decompress_any
-from quorate.backup.snapshot_file import FoundSnapshot
-from quorate.backup.snapshot_search import build_snapshot_search, parse_found_snapshots
-from quorate.cluster.answers import NOT_ASKED
-from quorate.cluster.connectivity import (
+from activities.streams.codecs import decompress_any
+from quorate.backup.snapshot_file import FoundSnapshot, build_snapshot_search, parse_found_snapshots
+from quorate.cluster.history import find_impostor_evidence
+from quorate.cluster.outage_causes import (
     find_refusing_listeners,
     find_silent_targets,
     list_dial_targets,
     needs_connection_tests,
 )
-from quorate.cluster.history import find_impostor_evidence
-from quorate.cluster.state import ClusterState, OutageDetails
-from quorate.database.last_revision import (
+from quorate.cluster.state import NOT_ASKED, ClusterState, OutageDetails
+from quorate.common.errors import NoAnswer, Refusal, Unreachable
+from quorate.etcd.database.last_revision import (
     LastRevision,
     ReadAt,
     build_file_part_command,
+    build_prefetch_command,
+    find_file_part,
     find_last_revision,
     is_database_empty,
+    parse_file_parts,
 )
-from quorate.database.page_prefetch import build_prefetch_command, find_file_part, parse_file_parts
-from quorate.database.wal import (
+from quorate.etcd.database.wal import (
     LogPosition,
     build_last_segment_command,
     build_log_ends_command,
@@ -36,13 +37,12 @@ from quorate.database.wal import (
     read_log_ends,
     read_log_position,
 )
-from quorate.errors import NoAnswer, Refusal, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import Probe
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Node, build_node
-from quorate.runbooks.restore import get_wal_directory
+from quorate.restore.runbook import get_wal_directory
 
 
 @dataclass(frozen=True, slots=True)

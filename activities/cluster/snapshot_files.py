@@ -18,17 +18,17 @@ from typing import IO, Any
 import zstandard
 
 from activities.continuous.fold_file import open_file_copy
-from activities.streams.compression import decompress_zstd
+from activities.streams.codecs import decompress_zstd
 from activities.zip_files import IndexReader, open_zip
-from quorate.advice import Advice, advise
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
-from quorate.converge import Heartbeat
-from quorate.database.bbolt import read_meta_page
-from quorate.database.last_revision import ReadAt
-from quorate.database.page_check import PageCheck
-from quorate.database.snapshot_check import PIECE_BYTES, TRAILER_BYTES, SnapshotCheck, join_blobs
-from quorate.errors import BadInput, CommandFailed, Corrupt
-from quorate.etcd.snapshot_origin import read_snapshot_origin
+from quorate.common.advice import Advice, advise
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import BadInput, CommandFailed, Corrupt
+from quorate.etcd.database.bbolt import read_meta_page
+from quorate.etcd.database.last_revision import ReadAt
+from quorate.etcd.database.page_check import PageCheck
+from quorate.etcd.database.snapshot_check import PIECE_BYTES, TRAILER_BYTES, SnapshotCheck, join_blobs
+from quorate.etcd.members_in_database import read_snapshot_origin
 from quorate.inventory.models import Cluster
 from quorate.ports import RemoteNodes
 from quorate.remote.command import Command, Node, build_node

@@ -13,10 +13,9 @@ from typing import Any, Protocol, Self
 from urllib.parse import urlsplit
 
 from activities.cluster.cached_backup_index import CachedBackupIndex, ComparedIndex
-from activities.cluster.image_trial import add_image_problems
+from activities.cluster.node_details import add_image_problems, add_unread_certificates
 from activities.cluster.outage_survey import OutageSurveyor
 from activities.cluster.queries import PARALLEL, ask_all, collect_answers, try_asking
-from activities.cluster.unread_certificates import add_unread_certificates
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.moment_search import find_latest_moment, find_suspect_moment
 from activities.continuous.moment_snapshot import open_log_for_reading
@@ -24,40 +23,54 @@ from activities.engine.store_group import ask_stores
 from activities.links import MeasuredLinks
 from activities.streams.pipeline import run_both
 from quorate.backup.catalogue import BackupIndex
-from quorate.backup.image_programs import choose_stored_etcd, read_program_records
-from quorate.backup.manifest_signature import find_signature_problem
-from quorate.backup.merged_index import merge_distrust, merge_indexes
-from quorate.backup.restore_tools import choose_stored_tool
+from quorate.backup.programs import choose_stored_etcd, choose_stored_tool, read_program_records
+from quorate.backup.signatures import find_signature_problem
 from quorate.backup.signers import TrustedSigners
-from quorate.backup.undelivered import StoreGap
-from quorate.cluster.agreement import choose_hash_revisions, has_revision_split, is_data_disputed, needs_hashes
-from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked
+from quorate.backup.store_listing import StoreGap, merge_distrust, merge_indexes
+from quorate.cluster.data_source import choose_hash_revisions, has_revision_split, is_data_disputed, needs_hashes
 from quorate.cluster.history import find_impostor_evidence
-from quorate.cluster.late_answers import LONGER_LOOK_S, list_undecided
-from quorate.cluster.left_out_members import LeftOutMember, drop_returned_members
-from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members, select_exited_members
+from quorate.cluster.late_answers import (
+    LONGER_LOOK_S,
+    is_quorum_doubtful,
+    list_doubtful_members,
+    list_undecided,
+    select_exited_members,
+)
+from quorate.cluster.outside_members import LeftOutMember, drop_returned_members
 from quorate.cluster.records import get_clock_start
-from quorate.cluster.state import BackupListing, ClusterState, LastWrites, Lineage, NotedSetback, WriteStop
-from quorate.cluster.write_stop import find_write_stop
+from quorate.cluster.revision_loss import find_write_stop
+from quorate.cluster.state import (
+    NOT_ASKED,
+    Answer,
+    BackupListing,
+    ClusterState,
+    LastWrites,
+    Lineage,
+    NotAsked,
+    NotedSetback,
+    WriteStop,
+)
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.errors import BadInput, LoginRefused, NoAnswer, QuorateError, Unreachable
+from quorate.common.link import SURVEY_ROUND_TRIPS, Link
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey
+from quorate.drill.prove import get_last_proof_time
 from quorate.engine.operation_records import load_lineages
-from quorate.errors import BadInput, LoginRefused, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, build_etcd_target, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.link import SURVEY_ROUND_TRIPS, Link
-from quorate.node.controllers.controller_pause import SCRIPT as RESUME_SCRIPT
+from quorate.node.controllers import SCRIPT as RESUME_SCRIPT
 from quorate.node.facts.certificates import Certificate, normalize_address
-from quorate.node.facts.etcd_config import build_config_probe
+from quorate.node.facts.etcd_settings import build_config_probe
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.node.facts.stored_tool import StoredTool
-from quorate.node.programs.installed_version import build_version_query, get_image_version, parse_etcd_version
+from quorate.node.programs.etcd_release import build_version_query, get_image_version, parse_etcd_version
 from quorate.node.programs.restore_tool import IMAGE_ETCD, RestoreTool, find_restore_tool, lacks_restore_tool
 from quorate.node.programs.temporary_etcd import can_use_sent_etcd
 from quorate.ports import (
@@ -72,9 +85,7 @@ from quorate.ports import (
 )
 from quorate.remote.command import Node, build_node, list_member_nodes
 from quorate.restore.node_plans import list_url_ports
-from quorate.runbooks.prove import get_last_proof_time
-from quorate.runbooks.restore import build_survey_probe
-from quorate.text.control_characters import show_on_one_line
+from quorate.restore.runbook import build_survey_probe
 
 ELECTION_S = 5.0  # an election timeout of one to two seconds, and a second vote after a split one
 POLL_S = 0.2

@@ -10,21 +10,25 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from itertools import islice
 
-from activities.continuous.segment_codec import (
+from activities.continuous.segments import (
+    READERS,
     CheckedSegment,
+    KeptSegments,
+    OpenedSegment,
     check_segment,
     decode_body,
     decrypt_body,
     encode_segment,
     find_other_signer,
+    open_segments_ahead,
 )
-from activities.continuous.segment_prefetch import READERS, KeptSegments, OpenedSegment, open_segments_ahead
 from activities.engine.services import Services
-from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index, read_small_object
-from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.backup.signatures import find_untrusted_backups
 from quorate.backup.signers import TrustedSigners, sign_line
-from quorate.continuous.changes import KeyTotals, Moment, Transaction, TransactionReader
+from quorate.common.advice import advise
+from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Missing
+from quorate.continuous.changes import KeyTotals, Moment, RestoredState, Transaction, TransactionReader
 from quorate.continuous.log_index import Chain, LogIndex, build_log_index, select_cover
 from quorate.continuous.log_moments import MomentFinder, ResolvedMoment, advise_revision
 from quorate.continuous.log_records import (
@@ -41,7 +45,6 @@ from quorate.continuous.log_records import (
     parse_log_record,
 )
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import (
     SEGMENT_BYTES_MAX,
     EncodedSegment,
@@ -53,7 +56,6 @@ from quorate.continuous.segment import (
     format_log_prefix,
     parse_segment_key,
 )
-from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing
 from quorate.inventory.backup_policy import Lock
 from quorate.inventory.stores import Store
 from quorate.ports import Cipher, KeySigner, ObjectStore, StoredObject

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from activities.engine.deadlines import start_deadline
+from quorate.common.converge import Clock, Heartbeat
 from quorate.continuous.follower_state import FollowerState
-from quorate.converge import Clock, Heartbeat
 
 WAIT_S = 30.0  # a full cluster accepts no writes meanwhile, and a gap is less harm than that
 POLL_S = 0.2

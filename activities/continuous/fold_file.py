@@ -18,12 +18,12 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from activities.durable_files import make_private_directory
 from activities.streams.pipeline import prefetch_chunks
-from quorate.advice import Advice
-from quorate.converge import Heartbeat
-from quorate.database.bbolt import read_meta_page
-from quorate.database.snapshot_check import PIECE_BYTES, TRAILER_BYTES, join_blobs
-from quorate.errors import Corrupt, Failed, NoSpace
-from quorate.text.quantities import format_size
+from quorate.common.advice import Advice
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Corrupt, Failed, NoSpace
+from quorate.common.quantities import format_size
+from quorate.etcd.database.bbolt import read_meta_page
+from quorate.etcd.database.snapshot_check import PIECE_BYTES, TRAILER_BYTES, join_blobs
 
 BLOCK_BYTES = 16 << 10  # each block is encrypted by itself; the pieces of `join_blobs` are whole blocks
 TAG_BYTES, NONCE_BYTES = 16, 12

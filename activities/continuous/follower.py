@@ -9,26 +9,21 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from activities.continuous.backlog import LONG_BACKLOG, SHORT_BACKLOG, Backlog, open_backlog
 from activities.continuous.backup_keeper import BackupKeeper
-from activities.continuous.chain_recorder import ChainRecorder
-from activities.continuous.majority_check import MajorityCheck
-from activities.continuous.member_rotation import MemberRotation
-from activities.continuous.member_watch import MemberWatch
-from activities.continuous.outbox import Outbox
-from activities.continuous.tasks import run_until_first_ends
+from activities.continuous.chain_recorder import ChainRecorder, Outbox
+from activities.continuous.event_loop import run_until_first_ends
+from activities.continuous.member_rotation import MajorityCheck, MemberRotation
+from activities.continuous.member_watch import LONG_BACKLOG, SHORT_BACKLOG, Backlog, MemberWatch, open_backlog
 from activities.engine.services import DEFAULT_FOLD_DIRECTORY
-from quorate.continuous.continuation import Contradiction, choose_new_history
+from quorate.common.converge import Clock
+from quorate.common.errors import Denied, NearQuota, NoSpace, QuorateError, Unreachable
+from quorate.continuous.changes import RestoredState
+from quorate.continuous.follower_rules import Contradiction, LostSegments, choose_new_history, find_lost_segments
 from quorate.continuous.follower_state import ChainEnd, FollowerState
-from quorate.continuous.head_readings import HeadReading
 from quorate.continuous.log_records import get_chain_cluster_id
-from quorate.continuous.loop_pace import CONNECTING_AWAKE_S, LoopPace
-from quorate.continuous.lost_segments import LostSegments, find_lost_segments
-from quorate.continuous.restored_state import RestoredState
+from quorate.continuous.pacing import CONNECTING_AWAKE_S, LoopPace
 from quorate.continuous.segment import LogPosition
-from quorate.continuous.watch import ClusterHead, WatchedMember, WatchedMembers
-from quorate.converge import Clock
-from quorate.errors import Denied, NearQuota, NoSpace, QuorateError, Unreachable
+from quorate.continuous.watch import ClusterHead, HeadReading, WatchedMember, WatchedMembers
 from quorate.etcd.members import EtcdTarget
 
 NEXT_MEMBER_S = 0.05

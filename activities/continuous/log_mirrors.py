@@ -13,12 +13,12 @@ from functools import partial
 
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.log_upkeep import LogCopying, LogPlace, UpkeepResult, require_answer
-from activities.engine.store_watch import start_call
-from activities.engine.undelivered_files import UndeliveredFiles
-from quorate.backup.undelivered import UndeliveredLog
+from activities.engine.store_group import start_call
+from activities.engine.unsent_objects import UndeliveredFiles
+from quorate.backup.store_listing import UndeliveredLog
+from quorate.common.errors import Failed, QuorateError, Unreachable
 from quorate.continuous.log_records import LogRecord
 from quorate.continuous.segment import EncodedSegment, parse_segment_key
-from quorate.errors import Failed, QuorateError, Unreachable
 
 WRITES_MAX = 8  # under way to one store; a store that is slower gets the rest later
 RETRY_PAUSES_S = (0.0, 120.0, 300.0, 900.0)  # after rounds in a row that have listed the log and then failed

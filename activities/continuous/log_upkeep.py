@@ -10,8 +10,8 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
-from activities.continuous.segment_codec import check_segment
-from quorate.continuous.listing_pace import compute_listing_pause_s
+from activities.continuous.segments import check_segment
+from quorate.common.errors import AlreadyThere, Corrupt, Denied, QuorateError
 from quorate.continuous.log_index import Chain, LogIndex
 from quorate.continuous.log_retention import (
     compute_keep_limit,
@@ -20,9 +20,9 @@ from quorate.continuous.log_retention import (
     list_expired_segments,
     plan_merges,
 )
+from quorate.continuous.pacing import compute_listing_pause_s
 from quorate.continuous.segment import LOG_FOLDER, SegmentName, format_log_prefix
 from quorate.engine.operation_records import find_used_snapshots
-from quorate.errors import AlreadyThere, Corrupt, Denied, QuorateError
 
 LogPlace = tuple[str, int]  # a chain and a revision; the ids of chains sort by their number
 TIDY_EVERY_S = 3600.0

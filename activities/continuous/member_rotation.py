@@ -1,14 +1,16 @@
 """Choose the member that a follower watches next, and note since when no quorum answers."""
 
 import asyncio
+import math
 from dataclasses import dataclass, field
 from typing import NoReturn
 
 from activities.continuous.chain_recorder import ChainRecorder
-from activities.continuous.tasks import run_until_first_ends
-from quorate.continuous.loop_pace import CONNECTING_AWAKE_S, LoopPace
-from quorate.continuous.watch import WatchedMembers
-from quorate.errors import QuorateError, Unreachable
+from activities.continuous.event_loop import run_until_first_ends
+from quorate.common.errors import Denied, QuorateError, Unreachable
+from quorate.continuous.follower_rules import is_outvoted
+from quorate.continuous.pacing import CONNECTING_AWAKE_S, LoopPace
+from quorate.continuous.watch import ClusterHead, WatchedMember, WatchedMembers
 from quorate.etcd.members import EtcdTarget, compute_quorum
 
 LATE_S = 0.4  # after this long without the answer to a reading, the other members are asked too
@@ -67,3 +69,50 @@ class MemberRotation:
                 if head.revision > recorder.revision == received and recorder.has_room.is_set():
                     return target
             await asyncio.sleep(LATE_S)
+
+
+# Leave a member that runs alone, as soon as most members of the inventory serve the cluster without it.
+
+CHECK_S = 10.0
+
+
+@dataclass(slots=True)
+class MajorityCheck:
+    """The check of one connection. It asks the other members only while the member's own cluster is a minority."""
+
+    members: WatchedMembers
+    targets: tuple[EtcdTarget, ...]
+    target: EtcdTarget
+    member: WatchedMember
+    may_be_minority: bool = True
+
+    async def refuse_outvoted_member(self) -> None:
+        """Raise Unreachable if the member is outvoted."""
+        if not await self._is_minority():
+            return
+        others = [each for each in self.targets if each != self.target]
+        heads = [each for each in await asyncio.gather(*map(self._read_head, others)) if each]
+        own = await self.member.read_head()
+        if is_outvoted(own, heads, members=len(self.targets)) and await self._is_minority():  # it may have grown
+            raise Unreachable(f"{self.target.name} runs apart from the cluster that most members serve")
+
+    async def wait_until_outvoted(self) -> NoReturn:
+        while True:
+            await asyncio.sleep(CHECK_S if self.may_be_minority else math.inf)
+            await self.refuse_outvoted_member()
+
+    async def _is_minority(self) -> bool:
+        try:
+            self.may_be_minority = (
+                len(self.targets) > 2 and await self.member.count_members() <= len(self.targets) // 2
+            )
+        except Denied:
+            self.may_be_minority = False
+        return self.may_be_minority
+
+    async def _read_head(self, target: EtcdTarget) -> ClusterHead | None:
+        try:
+            async with self.members.connect(target) as member:
+                return await member.read_head()
+        except QuorateError:
+            return None

@@ -14,26 +14,105 @@ a late answer is recorded only if the revision before it still exists.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from itertools import groupby
+from pathlib import Path
+from threading import Event
 
-from activities.continuous.backlog import LONG_BACKLOG, Backlog
 from activities.continuous.backup_keeper import BackupKeeper
 from activities.continuous.chain_recorder import ChainRecorder
+from activities.continuous.event_loop import run_until_first_ends
+from activities.continuous.fold_file import EncryptedFile, open_backup_copy
 from activities.continuous.member_rotation import MemberRotation
-from activities.continuous.streamed_records import add_streamed_records
-from activities.continuous.tasks import run_until_first_ends
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.backup_triggers import name_secret_key
+from quorate.common.errors import Corrupt, Denied, NearQuota, NoAnswer, NoSpace, QuorateError, Unreachable
 from quorate.continuous.changes import Change
-from quorate.continuous.continuation import Contradiction, KeyComparison, compare_head, judge_compacted_revision
-from quorate.continuous.head_readings import HeadReading
-from quorate.continuous.loop_pace import WatchRounds, align_due_time
-from quorate.continuous.read_pace import ReadPace
-from quorate.continuous.watch import ClusterHead, WatchAnswer, WatchedMember
-from quorate.errors import Corrupt, Denied, NearQuota, NoAnswer, NoSpace, QuorateError, Unreachable
+from quorate.continuous.fold_index import KEY_BUCKET
+from quorate.continuous.follower_rules import (
+    Contradiction,
+    KeyComparison,
+    compare_head,
+    judge_compacted_revision,
+    name_secret_key,
+)
+from quorate.continuous.pacing import ReadPace, WatchRounds, align_due_time
+from quorate.continuous.watch import ClusterHead, HeadReading, WatchAnswer, WatchedMember
+from quorate.etcd.database.page_check import NO_KEY, NOT_UNDERSTOOD, TOMBSTONE, PageCheck
+from quorate.etcd.database.records import decode_key_value, decode_record_name, encode_record_name
+from quorate.etcd.database.snapshot_check import SnapshotCheck, join_blobs
+from quorate.etcd.database.tree_reader import TreeReader
 from quorate.etcd.members import EtcdTarget
+
+# Take a long backlog from a snapshot, which has every revision that is not compacted.
+# For a watch that is behind, etcd reads all missing revisions for each 1,000 that it delivers, and blocks writes
+# meanwhile (server/storage/mvcc/watchable_store.go). A snapshot blocks nothing.
+
+SHORT_BACKLOG = 1000  # revisions that etcd delivers in one pass
+LONG_BACKLOG = 5000
+ANSWER_BYTES = 256 << 10
+
+
+@dataclass(frozen=True, slots=True)
+class Backlog:
+    """A snapshot in an encrypted temporary file."""
+
+    snapshot: EncryptedFile
+
+    async def read_answers(self, first: int) -> AsyncIterator[WatchAnswer]:
+        """Read the revisions from `first` on, as a watch would deliver them."""
+        answers = self._group_changes(first)
+        while answer := await asyncio.to_thread(next, answers, None):
+            yield answer
+
+    def _group_changes(self, first: int) -> Iterator[WatchAnswer]:
+        revisions, size_bytes = [], 0
+        for revision, group in groupby(self._read_changes(first), lambda each: each[0]):
+            changes = tuple(change for _, change in group)
+            revisions.append((revision, changes))
+            size_bytes += sum(len(each.key) + len(each.value) for each in changes)
+            if size_bytes >= ANSWER_BYTES:
+                yield WatchAnswer(tuple(revisions))
+                revisions, size_bytes = [], 0
+        yield WatchAnswer(tuple(revisions))
+
+    def _read_changes(self, first: int) -> Iterator[tuple[int, Change]]:
+        reader, first_name = TreeReader(self.snapshot.read), encode_record_name(first)
+        for leaf in reader.read_leaves(reader.read_buckets()[KEY_BUCKET]):
+            for name, record, _ in leaf:
+                if name >= first_name and record:  # the record of a bump is empty
+                    key, create_revision, _, version, lease, start, stop = decode_key_value(record)
+                    signed_lease = lease - (lease >> 63 << 64)
+                    change = Change(key, record[start:stop], create_revision, version, signed_lease)
+                    yield decode_record_name(name)[0], change
+
+
+@asynccontextmanager
+async def open_backlog(member: WatchedMember, directory: Path) -> AsyncIterator[Backlog]:
+    """Fetch the snapshot in a thread. After a cancellation, that thread stops and its file is closed.
+
+    NoSpace if the directory has no room for it, and NearQuota if the member has none.
+    """
+    opened, is_left = ExitStack(), Event()
+    copy = open_backup_copy(read_snapshot(member, is_left), directory, lambda _: None)
+    copying = asyncio.create_task(asyncio.to_thread(opened.enter_context, copy))
+    try:
+        yield Backlog(await asyncio.shield(copying))
+    finally:
+        is_left.set()
+        copying.add_done_callback(lambda _: opened.close())
+
+
+def read_snapshot(member: WatchedMember, is_left: Event) -> Iterator[bytes]:
+    """Read a snapshot in a thread, until the follower leaves the member."""
+    for chunk in member.read_snapshot():
+        if is_left.is_set():
+            raise Unreachable("the follower has left the member")
+        yield chunk
+
+
+# One connection of a follower: check that the member continues the chain, then record its writes.
 
 BUSY_READ_S, IDLE_READ_S = 1.0, 2.0
 QUIET_S = 0.8  # after this long without a word of the member, a reading tests whether it is still there
@@ -298,3 +377,34 @@ class MemberWatch:
                 self.keeper.note_setup(await self.member.read_setup())
             now = self.recorder.clock.monotonic()
             await asyncio.sleep(align_due_time(now, SETUP_S) - now)
+
+
+# Give a comparison of keys the records of a member's snapshot while it is streamed, without a file.
+
+
+async def add_streamed_records(comparison: KeyComparison, member: WatchedMember, last_revision: int) -> None:
+    """Add the records up to a revision, in a thread. After a cancellation, that thread ends the stream."""
+    is_left = Event()
+    try:
+        await asyncio.to_thread(_add_records, comparison, member, last_revision, is_left)
+    finally:
+        is_left.set()
+
+
+def _add_records(comparison: KeyComparison, member: WatchedMember, last_revision: int, is_left: Event) -> None:
+    snapshot, pages = SnapshotCheck(), PageCheck()
+    for piece in join_blobs(read_snapshot(member, is_left)):
+        snapshot.feed(piece)
+        pages.feed(piece)
+    snapshot.facts()  # these two raise Corrupt
+    pages.end(snapshot.usage)
+    read_rows = pages.records.sort_rows(snapshot.usage)
+    if isinstance(read_rows, str):
+        raise NoSpace(f"the disk has no room for the snapshot, and it is too large for the memory: {read_rows}")
+    for key_hash, revision, _, _, _, kind in read_rows(-1):
+        if revision > last_revision:
+            return
+        if kind & NOT_UNDERSTOOD:
+            raise Corrupt(f"the record of revision {revision} is not understood")
+        if not kind & NO_KEY:
+            comparison.add_record(revision, key_hash, is_deletion=bool(kind & TOMBSTONE))

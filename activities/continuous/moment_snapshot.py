@@ -1,21 +1,23 @@
 """Read a backup, or a moment of the change log, as an ordinary snapshot."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
 from activities.continuous.change_log import ChangeLog
-from activities.continuous.fold import Fold, check_fold_room, open_fold
+from activities.continuous.fold_file import check_fold_room, open_backup_copy, open_database_copy, open_value_cache
 from activities.streams.checksums import check_before_last, drain_stream
 from activities.streams.snapshot_reader import check_pages, feed_examination, read_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners
-from quorate.continuous.changes import Moment
-from quorate.converge import Heartbeat
-from quorate.database.snapshot_check import SnapshotCheck
-from quorate.errors import Corrupt
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Corrupt
+from quorate.continuous.changes import Moment, TransactionReader
+from quorate.continuous.fold import Fold, collect_live_records, describe_differences
+from quorate.continuous.fold_index import KeyIndex
+from quorate.etcd.database.snapshot_check import SnapshotCheck
 from quorate.ports import Cipher, ObjectStore
 
 
@@ -120,3 +122,52 @@ def open_log_for_reading(
 
 def _refuse_signing() -> NoReturn:
     raise AssertionError("this change log was opened for reading")
+
+
+# Make the snapshot of a moment out of the chunks of a backup and the change log.
+
+__all__ = ["Fold", "check_fold_room", "open_fold"]
+
+
+@contextmanager
+def open_fold(
+    backup: Iterable[bytes], read_transactions: TransactionReader, revision: int, *, directory: Path, tick: Heartbeat
+) -> Iterator[Fold]:
+    """Read and check the backup and the log. Inside the block, the snapshot can be read any number of times.
+
+    Raise Corrupt if either is damaged or they do not fit together, BadInput if the revision is earlier than the
+    backup, and NoSpace if the directory has no room for a copy of the backup. The reader of the backup has to
+    test its size and its sha256, as `read_snapshot` does.
+    """
+    with open_database_copy(backup, directory, tick) as copy, open_value_cache(directory) as cache:
+        yield Fold(copy.read, read_transactions, revision, tick, cache)
+
+
+# Prove the change log between two full backups. No folded snapshot is written, and the log is read once.
+
+
+def prove_log(
+    earlier_backup: Iterable[bytes],
+    read_transactions: TransactionReader,
+    later_backup: Iterable[bytes],
+    *,
+    directory: Path,
+    tick: Heartbeat,
+) -> tuple[str, ...]:
+    """Describe how the earlier backup with the log differs from the later backup; empty if the log is right.
+
+    A log that is damaged or does not fit the earlier backup is a difference. A damaged backup says nothing about the
+    log, and raises Corrupt. The directory holds one backup at a time.
+    """
+    actual = collect_live_records(index_backup(later_backup, directory, tick))
+    index = index_backup(earlier_backup, directory, tick)
+    try:
+        index.apply_log(read_transactions, actual.revision)
+    except Corrupt as error:
+        return (str(error),)
+    return describe_differences(collect_live_records(index), actual)
+
+
+def index_backup(backup: Iterable[bytes], directory: Path, tick: Heartbeat) -> KeyIndex:
+    with open_backup_copy(backup, directory, tick) as copy:
+        return KeyIndex(copy.read, tick, hash_values=True)

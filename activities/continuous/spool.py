@@ -8,8 +8,8 @@ from pathlib import Path
 
 from activities.durable_files import PART_SUFFIX, make_private_directory, replace_file
 from activities.engine.store_wrappers import StoreWrapper, merge_listings
+from quorate.common.errors import Corrupt
 from quorate.continuous.segment import HEAD_BYTES_MAX, LOG_FOLDER, SegmentHeader, parse_segment_key, split_segment
-from quorate.errors import Corrupt
 from quorate.ports import StoredObject
 
 SPOOL_FOLDER = "spool"  # in the state directory, with a folder for each cluster

@@ -9,15 +9,15 @@ from functools import partial
 from temporalio import activity
 
 from activities.attempt import get_attempt
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.queries import ForwardedApis
 from activities.engine.audited import AuditWriter
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext, define_step
-from quorate.drill.probe_log import SLOW_TRY_S, ProbeLog, resume_probe_log
+from quorate.common.errors import QuorateError, Unreachable
+from quorate.drill.outage import SLOW_TRY_S, ProbeLog, resume_probe_log
+from quorate.drill.runbook import DrillRequest, DrillStepInput
 from quorate.engine.recovery_times import ProbeResult, ProbeSurface, ProbeVerb
-from quorate.errors import QuorateError, Unreachable
 from quorate.ports import ApiServerClient, EtcdClient, EtcdClients
-from quorate.runbooks.drill import DrillRequest, DrillStepInput
 
 EVERY_S = 0.1  # interval after a successful round
 RETRY_S = 0.05  # interval after a failed one

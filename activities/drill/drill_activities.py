@@ -7,22 +7,42 @@ from functools import partial
 from pathlib import Path
 
 from activities.attempt import AttemptThreads
-from activities.cluster.queries import ask_all, ask_any_member, try_asking
-from activities.cluster.tunnels import ForwardedApis
-from activities.drill.mistaken_deletion import remove_written_keys
+from activities.cluster.queries import ForwardedApis, ask_all, ask_any_member, try_asking
+from activities.drill.data_faults import remove_written_keys
 from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_programs import require_sandbox_programs
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext, define_step
-from quorate.converge import Decide, Receipt
+from quorate.common.converge import Decide, Receipt
+from quorate.common.errors import NoAnswer, QuorateError, Unreachable
 from quorate.diagnosis.change_log import estimate_least_loss
-from quorate.drill import fault_effects, steady_state
-from quorate.drill.checks import check_reboot
-from quorate.drill.fault_effects import FaultObservation
-from quorate.drill.steady_state import ClusterReadings
+from quorate.drill import steady_state
+from quorate.drill import steady_state as fault_effects
+from quorate.drill.faults import (
+    CONTAINER_MARKS,
+    DRILL_OPERATION,
+    HiddenFiles,
+    NetworkCut,
+    RebootedMachine,
+    build_boot_query,
+    list_boot_problems,
+)
+from quorate.drill.runbook import (
+    DataLoss,
+    DrillRequest,
+    DrillSituation,
+    DrillStepInput,
+    FaultInput,
+    MemberState,
+    RebootSurvey,
+    WatchInput,
+    WatchResult,
+)
+from quorate.drill.scenario import Mistake
+from quorate.drill.steady_state import ClusterReadings, FaultObservation
 from quorate.drill.targets import describe_quorum_need, require_reboot_possible
+from quorate.drill.verdict import check_reboot
 from quorate.engine.recovery_times import Check
-from quorate.errors import NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import account_loss
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV
 from quorate.etcd.membership import order_leader_last
@@ -34,22 +54,8 @@ from quorate.ports import EtcdClient, EtcdClients, RevisionSamples
 from quorate.remote.command import Command, Ticket
 from quorate.remote.guard import parse_claim_holder
 from quorate.remote.sudo_log import build_sudo_log_refusal
-from quorate.restore.mount_gate import describe_missing_mounts
+from quorate.restore.environment_gates import describe_missing_mounts
 from quorate.restore.node_plans import build_supervised_process, list_url_ports
-from quorate.runbooks.drill import (
-    DataLoss,
-    DrillRequest,
-    DrillSituation,
-    DrillStepInput,
-    FaultInput,
-    MemberState,
-    RebootSurvey,
-    WatchInput,
-    WatchResult,
-)
-from quorate.scenario.fault import DRILL_OPERATION, HiddenFiles, NetworkCut
-from quorate.scenario.fields import Mistake
-from quorate.scenario.reboot import CONTAINER_MARKS, RebootedMachine, build_boot_query, list_boot_problems
 
 POLL_S = 0.5
 RELEASE_S = 30.0

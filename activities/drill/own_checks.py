@@ -20,12 +20,12 @@ from activities.drill.sandbox_session import ServedBackup
 from activities.engine.deadlines import Deadline
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext, define_step
+from quorate.drill.outage import ProbeLog, continue_probe_log, resume_probe_log
 from quorate.drill.own_checks import PASSES, CheckTry, OwnChecks, find_stop_reason, name_check
-from quorate.drill.probe_log import ProbeLog, continue_probe_log, resume_probe_log
+from quorate.drill.runbook import CheckWatchInput, CheckWatchResult, DrillStepInput
 from quorate.engine.recovery_times import CHECK_VERB, Check, ProbeResult
 from quorate.inventory.drill_policy import OwnCheck
 from quorate.remote.command import Ticket
-from quorate.runbooks.drill import CheckWatchInput, CheckWatchResult, DrillStepInput
 
 POLL_S = 0.05
 RETRY_S = 1.0  # the longest pause after a failure, because it lengthens the measured gap

@@ -1,25 +1,21 @@
 """Start an API server on the etcd in the sandbox, wait for it, and read through it from within its network."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from activities.cluster.bundle_reader import read_bundle
-from activities.drill.sandbox_bootstrap import read_bootstrap_keys
 from activities.drill.sandbox_programs import ProveStep, SandboxPrograms, refuse_damaged_programs
 from activities.drill.sandbox_restore import guard_step, read_chosen_manifest
 from activities.engine.services import Services
 from activities.engine.step_context import define_step
+from activities.restore.start_survey import decrypt_bootstrap
 from quorate.backup.catalogue import Manifest
-from quorate.backup.image_programs import API_SERVER, list_api_server_minors
-from quorate.converge import Heartbeat
-from quorate.errors import CommandFailed, DidNotConverge, QuorateError, Refusal, Unreachable
-from quorate.node.facts.probe import Probe
-from quorate.node.supervision.log_tail import build_journal_command
-from quorate.node.tar_archive import PackedFile, unpack_tar
-from quorate.ports import RemoteNode
-from quorate.remote.command import Command, Node
-from quorate.runbooks.prove import ApiServerResult, ProveStepInput
-from quorate.sandbox.api_server import (
+from quorate.backup.programs import API_SERVER, list_api_server_minors
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import CommandFailed, DidNotConverge, QuorateError, Refusal, Unreachable
+from quorate.drill.prove import ApiServerResult, ProveRequest, ProveStepInput
+from quorate.drill.sandbox.api_server import (
     COUNTED_KINDS,
     DEFAULT_PREFIX,
     ENCRYPTION_FLAG,
@@ -30,21 +26,31 @@ from quorate.sandbox.api_server import (
     ApiAnswer,
     ApiServerKeys,
     SandboxApiServer,
+    build_socket_query,
     compare_kubernetes_version,
     compare_object_count,
     describe_api_answer,
     drop_versioned_flags,
     fails_only_to_decrypt,
     find_api_server_keys,
+    find_node_process,
     get_manifest_count,
+    get_process_program,
     list_kubelet_versions,
     parse_api_answer,
     parse_kubernetes_version,
     parse_object_page,
+    read_node_keys,
 )
-from quorate.sandbox.etcd_server import POLL_S, build_version_command
-from quorate.sandbox.member_files import build_socket_query, find_node_process, get_process_program, read_node_keys
-from quorate.sandbox.wording import NODE_KEYS, OWN_KEYS
+from quorate.drill.sandbox.etcd_server import NODE_KEYS, OWN_KEYS, POLL_S, build_version_command, parse_range_answer
+from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.distributions.server_state import BOOTSTRAP_PREFIX, parse_token_password
+from quorate.node.distributions.start_checks import parse_bootstrap_files
+from quorate.node.facts.probe import Probe
+from quorate.node.supervision.process_kind import build_journal_command
+from quorate.node.tar_archive import PackedFile, unpack_tar
+from quorate.ports import RemoteNode
+from quorate.remote.command import Command, Node, Ticket
 
 INTERNAL_ERROR = 500  # its answer if it cannot decrypt
 UNDECRYPTED_S = 5.0  # how long that has to last: the first contact with a KMS plugin takes a moment
@@ -250,3 +256,37 @@ def run_for_output(host: RemoteNode, command: Command, tick: Heartbeat) -> str:
     if ran.exit != 0:
         raise CommandFailed(ran.tail or f"`{command.argv[0]}` exited {ran.exit}")
     return ran.tail
+
+
+# Give the sandbox's API server the key of the Secrets that K3s and RKE2 keep in etcd, encrypted with their token.
+# The key comes from the restored data itself. So it also fits a backup from before a rotation of the keys.
+
+BOOTSTRAP_KEYS = "the bootstrap data"
+NO_TOKEN_NOTE = (
+    "no token opens the keys in the backup, neither one in its bundle nor that of a member's node: encrypted "  # noqa: S105
+    "Secrets cannot be read"
+)
+
+
+def read_bootstrap_keys(
+    services: Services, request: ProveRequest, bundle: tuple[PackedFile, ...], ticket: Ticket
+) -> ApiServerKeys:
+    """Read the encrypted keys from the sandbox's etcd, and decrypt them. A note says if no token opens them."""
+    answer = services.hosts.read_output(request.node, request.trial.build_range_query(BOOTSTRAP_PREFIX), ticket)
+    values = parse_range_answer(answer)
+    for token in read_tokens(services, request, bundle, ticket):
+        decrypted = decrypt_bootstrap(values, parse_token_password(token.decode(errors="replace").strip()))
+        if decrypted and (files := parse_bootstrap_files(decrypted)) is not None:
+            config = files.get(BOOTSTRAP_FILES["EncryptionConfig"])
+            return ApiServerKeys(BOOTSTRAP_KEYS, {ENCRYPTION_FLAG: config} if config else {})
+    return ApiServerKeys(note=NO_TOKEN_NOTE)
+
+
+def read_tokens(
+    services: Services, request: ProveRequest, bundle: tuple[PackedFile, ...], ticket: Ticket
+) -> Iterator[bytes]:
+    """Yield the tokens in the bundle, then that of the member whose node is the sandbox."""
+    yield from (each.data for each in bundle if each.data and each.path.endswith(f"/rootfs{request.token_file}"))
+    if request.placement:
+        with suppress(CommandFailed):
+            yield services.hosts.read_file(request.node, request.token_file, ticket)

@@ -5,19 +5,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from activities.backup.throttle import read_disk
+from activities.backup.member_stream import read_disk
 from activities.cluster.queries import ask_all
 from activities.engine.services import Services
-from quorate.advice import advise
-from quorate.errors import QuorateError, Refusal
-from quorate.etcd.disk_latency import NO_FSYNCS, WINDOW_S, DiskStats, compute_mean_fsync_s, has_enough_fsyncs
-from quorate.etcd.members import EtcdStatus, MemberStatuses
-from quorate.node.data.free_space import MIB
-from quorate.remote.command import Ticket
-from quorate.runbooks.prove import ProveRequest
-from quorate.sandbox.cleanup_watch import ALIVE_SIGN_S, CleanupWatch
-from quorate.sandbox.member_choice import (
+from quorate.common.advice import advise
+from quorate.common.errors import QuorateError, Refusal
+from quorate.drill.prove import ProveRequest
+from quorate.drill.sandbox.cleanup_watch import ALIVE_SIGN_S, CleanupWatch
+from quorate.drill.sandbox.etcd_server import MemberLimits, build_stop_command, compute_memory_bytes
+from quorate.drill.sandbox.member_choice import (
     MemberPlacement,
+    MemberReadings,
     MemberSandbox,
     MemberSurvey,
     NodeRoom,
@@ -27,8 +25,10 @@ from quorate.sandbox.member_choice import (
     list_member_gates,
     parse_node_room,
 )
-from quorate.sandbox.member_limits import MemberLimits, build_stop_command, compute_memory_bytes
-from quorate.sandbox.member_watch import MemberReadings
+from quorate.etcd.latencies import NO_FSYNCS, WINDOW_S, DiskStats, compute_mean_fsync_s, has_enough_fsyncs
+from quorate.etcd.members import EtcdStatus, MemberStatuses
+from quorate.node.data.free_space import MIB
+from quorate.remote.command import Ticket
 
 
 @dataclass(frozen=True)

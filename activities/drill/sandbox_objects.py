@@ -9,8 +9,9 @@ from urllib.parse import quote
 
 from activities.attempt import AttemptThreads
 from activities.drill.sandbox_session import ServedBackup
-from quorate.advice import NO_ADVICE, Advice
-from quorate.errors import BadInput, CommandFailed
+from quorate.common.advice import NO_ADVICE, Advice
+from quorate.common.errors import BadInput, CommandFailed
+from quorate.drill.sandbox.api_server import PAGE_OBJECTS, ApiAnswer, describe_api_answer
 from quorate.kubernetes.kinds import (
     KubeObject,
     ObjectKind,
@@ -19,11 +20,9 @@ from quorate.kubernetes.kinds import (
     parse_custom_kind,
     parse_object_selectors,
 )
-from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
-from quorate.kubernetes.scaled_fields import get_field
-from quorate.kubernetes.skipped_objects import UNREAD_KINDS
+from quorate.kubernetes.object_content import get_field
+from quorate.kubernetes.skipped_objects import UNREAD_KINDS, NamespaceContents, ObjectRemark
 from quorate.kubernetes.stored_objects import is_understood
-from quorate.sandbox.api_server import PAGE_OBJECTS, ApiAnswer, describe_api_answer
 
 AT_ONCE = 4  # parallel requests; sshd permits ten on a connection
 OK, NOT_FOUND, UNAVAILABLE = 200, 404, 503

@@ -7,23 +7,23 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from activities.backup.image_program_upload import ImageProgramUpload
+from activities.backup.program_upload import ImageProgramUpload
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext
 from activities.streams.node_upload import send_program, send_restore_tool
-from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
-from quorate.backup.image_programs import API_SERVER, ETCD, RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
-from quorate.converge import require_success
-from quorate.errors import BadInput, Corrupt, Refusal
+from quorate.backup.programs import API_SERVER, ETCD, RESTORE_TOOL, ProgramRecord, WantedProgram, choose_program
+from quorate.common.advice import advise
+from quorate.common.converge import require_success
+from quorate.common.errors import BadInput, Corrupt, Refusal
+from quorate.drill.prove import ProveRequest, ProveStepInput
+from quorate.drill.sandbox.api_server import build_program_copy, find_node_process
 from quorate.node.facts.probe import Probe
 from quorate.node.facts.processes import NodeProcess
 from quorate.node.programs.etcd_release import ReleaseProgram
 from quorate.node.programs.restore_tool import UploadedTool
 from quorate.ports import ReleaseFiles, RemoteNode
 from quorate.remote.command import Command
-from quorate.runbooks.prove import ProveRequest, ProveStepInput
-from quorate.sandbox.member_files import build_program_copy, find_node_process
 
 ADD_PROGRAMS = advise("page", "prove", comment="put the program into the directory that `etcd.programs` names")
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import wraps
 
+from activities.continuous.change_log import open_change_log
 from activities.continuous.moment_snapshot import open_snapshot
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
-from activities.drill.sandbox_moment import draw_moment, find_newest_moment
 from activities.drill.sandbox_programs import (
     ProveStep,
     SandboxPrograms,
@@ -25,24 +25,16 @@ from activities.engine.step_context import (
 from activities.streams.node_upload import FileSource, send_file, send_restore_tool
 from activities.streams.pipeline import RateLimit
 from activities.streams.snapshot_reader import check_pages, feed_examination, find_content_difference
-from quorate.advice import advise
 from quorate.backup.catalogue import Manifest, parse_manifest, read_small_object
-from quorate.backup.image_programs import ETCD, RESTORE_TOOL
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, write_mark
-from quorate.backup.restore_tools import choose_stored_tool
-from quorate.converge import Decide, Heartbeat, require_success
-from quorate.database.content_digest import DatabaseContent
-from quorate.database.snapshot_check import SnapshotCheck, join_blobs
-from quorate.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
-from quorate.etcd.members import get_minor_version
-from quorate.node.facts.probe import NodeState, Probe
-from quorate.node.programs.restore_tool import UploadedTool
-from quorate.node.supervision.log_errors import quote_log
-from quorate.node.supervision.log_tail import build_journal_command
-from quorate.ports import RemoteNode
-from quorate.remote.command import Command
-from quorate.remote.sudo_log import build_sudo_log_refusal
-from quorate.runbooks.prove import (
+from quorate.backup.programs import ETCD, RESTORE_TOOL, choose_stored_tool
+from quorate.backup_runbooks.verify import get_newest_counting_id
+from quorate.common.advice import advise
+from quorate.common.converge import Decide, Heartbeat, require_success
+from quorate.common.errors import BadInput, Busy, CommandFailed, Corrupt, DidNotConverge, Refusal
+from quorate.continuous.changes import Moment
+from quorate.continuous.moment_choice import MomentChoice
+from quorate.drill.prove import (
     BackupComparison,
     ProofBackup,
     ProveRequest,
@@ -52,22 +44,32 @@ from quorate.runbooks.prove import (
     build_prove_result,
     choose_proof_backup,
     describe_sandbox_owner,
+    draw_revision,
     is_proof_due,
 )
-from quorate.runbooks.verify import get_newest_counting_id
-from quorate.sandbox.cleanup_watch import CleanupWatch
-from quorate.sandbox.etcd_server import (
+from quorate.drill.sandbox.api_server import get_image_tool, get_process_program
+from quorate.drill.sandbox.cleanup_watch import CleanupWatch
+from quorate.drill.sandbox.etcd_server import (
     START_S,
     build_version_command,
     check_etcd_version,
     compare_hash,
     format_quota_flag,
+    name_sandbox,
     opens_version,
     parse_hash_answer,
 )
-from quorate.sandbox.member_choice import describe_placement
-from quorate.sandbox.member_files import get_image_tool, get_process_program
-from quorate.sandbox.wording import name_sandbox
+from quorate.drill.sandbox.member_choice import describe_placement
+from quorate.etcd.database.bbolt import DatabaseContent
+from quorate.etcd.database.snapshot_check import SnapshotCheck, join_blobs
+from quorate.etcd.members import get_minor_version
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.programs.restore_tool import UploadedTool
+from quorate.node.supervision.log_errors import quote_log
+from quorate.node.supervision.process_kind import build_journal_command
+from quorate.ports import RemoteNode
+from quorate.remote.command import Command, Ticket
+from quorate.remote.sudo_log import build_sudo_log_refusal
 
 
 @contextmanager
@@ -426,3 +428,26 @@ def append_sha256(chunks: Iterable[bytes]) -> Iterator[bytes]:
         whole.update(chunk)
         yield chunk
     yield whole.digest()
+
+
+# Choose the moment of the change log that a proof restores after the backup.
+
+
+def draw_moment(services: Services, request: ProveRequest, ticket: Ticket) -> Moment | None:
+    """Draw a moment that can be restored; None if the cluster has no change log."""
+    log = open_change_log(services, request.store, request.cluster, request.identities, ticket)
+    index = log.read_index()
+    drawn = draw_revision(index.list_ranges(log.read_backups()), request.operation) if index.chains else None
+    if drawn is None:
+        return None
+    found, revision = drawn
+    return log.resolve_moment(MomentChoice(revision=revision), found.backups, index=index).moment
+
+
+def find_newest_moment(services: Services, request: ProveRequest, ticket: Ticket) -> Moment:
+    """Find the moment of `--at latest`. Corrupt if that is not the end of the log, or if a part of it is unusable."""
+    log = open_change_log(services, request.store, request.cluster, request.identities, ticket)
+    found = log.resolve_moment(MomentChoice())
+    if found.has_damage:
+        raise Corrupt(" ".join(found.notes))
+    return found.moment

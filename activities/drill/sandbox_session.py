@@ -11,18 +11,17 @@ from activities.drill.sandbox_member import MemberGuard, SandboxMembers
 from activities.drill.sandbox_programs import ProveStep, require_member_program
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.deadlines import ignore_progress, start_deadline
-from activities.engine.services import Services
+from activities.engine.services import Services, StepTracker, track_nothing
 from activities.engine.step_context import begin_step
-from activities.engine.step_tracker import StepTracker, track_nothing
-from quorate.advice import advise
-from quorate.backup.image_programs import API_SERVER
-from quorate.converge import Clock
-from quorate.errors import Busy, Corrupt, Failed, QuorateError
+from quorate.backup.programs import API_SERVER
+from quorate.common.advice import advise
+from quorate.common.converge import Clock
+from quorate.common.errors import Busy, Corrupt, Failed, QuorateError
+from quorate.drill.prove import ProveRequest, ProveStepInput, describe_sandbox_leftover, describe_unserved
+from quorate.drill.sandbox.api_server import ANSWER_BYTES_MAX, ApiAnswer, parse_api_answer
+from quorate.drill.sandbox.cleanup_watch import ALIVE_SIGN_S, SILENT_MINUTES, CleanupWatch
+from quorate.drill.sandbox.member_choice import describe_placement
 from quorate.remote.command import Command, Ticket
-from quorate.runbooks.prove import ProveRequest, ProveStepInput, describe_sandbox_leftover, describe_unserved
-from quorate.sandbox.api_server import ANSWER_BYTES_MAX, ApiAnswer, parse_api_answer
-from quorate.sandbox.cleanup_watch import ALIVE_SIGN_S, SILENT_MINUTES, CleanupWatch
-from quorate.sandbox.member_choice import describe_placement
 
 OK = 200
 BUSY_S, BUSY_POLL_S = 600.0, 5.0  # longest wait for another operation to leave the sandbox

@@ -1,1 +1,1 @@
-"""What all steps share: connections, registration, the audit trail, approvals and errors."""
+"""What all steps share: their context, connections, the audit trail, approvals and errors."""

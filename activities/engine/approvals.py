@@ -1,4 +1,4 @@
-"""Check approvals and record the result, even a refusal; give one that was granted in advance."""
+"""Check approvals, and record them and the other decisions of people in the audit trail."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,24 +10,28 @@ from temporalio.client import WorkflowExecutionStatus, WorkflowUpdateFailedError
 from temporalio.exceptions import ApplicationError
 
 from activities.attempt import report_progress
+from activities.engine.audited import OpenJournal
 from activities.engine.services import Services
-from quorate.audit import AuditedAct, SignedApproval
-from quorate.converge import ActRun
+from quorate.common.audit import DECISION_STEP, AuditedAct, SignedApproval
+from quorate.common.converge import ActRun
+from quorate.common.errors import Failed, NotApproved, Unreachable
+from quorate.common.ssh_signatures import SshSignature, parse_signature
+from quorate.drill.runbook import ApproveInput
 from quorate.engine.approval import (
     ApprovalCheck,
     ApprovalVerdict,
+    Decision,
     EmergencyOverride,
+    build_reason_option,
     build_signed_approval,
     check_passkey_origin,
     format_expiry,
     judge_approval,
     require_approval_namespace,
 )
-from quorate.engine.decisions import build_reason_option
 from quorate.engine.operation import AwaitedApproval, GivenApproval, OperationProgress
-from quorate.errors import NotApproved
-from quorate.runbooks.drill import ApproveInput
-from quorate.ssh_signatures import SshSignature, parse_signature
+
+# Check approvals and record the result, even a refusal; give one that was granted in advance.
 
 ANSWER_TIMEOUT = timedelta(seconds=4)
 POLL_S = 0.5
@@ -134,3 +138,23 @@ class PreapprovalActivities:
         except WorkflowUpdateFailedError as error:
             message = error.cause.message if isinstance(error.cause, ApplicationError) else str(error.cause)
             raise NotApproved(f"{task.operation}: {message}") from error
+
+
+# Record a person's choice at a hold, or their cancel, in the audit trail.
+
+
+@dataclass(frozen=True)
+class DecisionActivities:
+    journals: OpenJournal
+
+    @activity.defn(name="decisions.record")
+    def record_decision(self, decision: Decision) -> None:
+        """Record the decision. A full disk is Unreachable, which is retried: it must not end the operation."""
+        operation, actor = decision.operation, decision.actor
+        argv = (decision.verb, operation, *decision.arguments, "--at", format_expiry(decision.at))
+        act = AuditedAct(operation, DECISION_STEP, decision.cluster, argv, actor, login=decision.login)
+        journal = self.journals(operation)
+        try:
+            journal.outcome(journal.intent(act), ActRun(decision.verb, 0, f"{decision.verb} by {actor}", decision.at))
+        except Failed as error:
+            raise Unreachable(f"{error}; the write is repeated until it succeeds") from error

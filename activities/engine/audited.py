@@ -7,16 +7,17 @@ from datetime import datetime
 from itertools import zip_longest
 
 from activities.engine.store_wrappers import StoreWrapper
-from activities.streams.damage_check import DamageRecorder
-from quorate.audit import AuditedAct
-from quorate.converge import ActRun, ActsDone, Clock, Heartbeat
+from activities.streams.snapshot_reader import DamageRecorder
+from quorate.common.audit import AuditedAct
+from quorate.common.converge import ActRun, ActsDone, Clock, Heartbeat
+from quorate.common.incomplete_uploads import IncompleteUpload
+from quorate.common.link import Link
+from quorate.common.times import format_iso_time
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
+from quorate.etcd.key_ranges import GuardedWrite, StoredRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue
-from quorate.etcd.transactions import GuardedWrite, StoredRecord
-from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
-from quorate.link import Link
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.ports import (
     AuditJournal,
@@ -29,7 +30,6 @@ from quorate.ports import (
     StoredObject,
 )
 from quorate.remote.command import OUTPUT_BYTES_MAX, Command, Node, Ticket
-from quorate.text.times import format_iso_time
 
 OpenJournal = Callable[[str], AuditJournal]  # opens the journal of an operation
 

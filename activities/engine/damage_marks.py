@@ -21,7 +21,7 @@ from quorate.backup.catalogue import (
     read_small_object,
 )
 from quorate.backup.marks import Mark, MarkKind, date_after_overruled, read_stored_marks, write_mark
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from quorate.ports import KeySigner
 from quorate.remote.command import Ticket
 

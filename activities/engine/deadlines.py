@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from quorate.converge import Clock, Heartbeat
-from quorate.errors import QuorateError
+from quorate.common.converge import Clock, Heartbeat
+from quorate.common.errors import QuorateError
 
 
 def ignore_progress(_progress: str) -> None:

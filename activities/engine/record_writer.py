@@ -10,12 +10,12 @@ from typing import Protocol
 from temporalio import activity
 
 from activities.durable_files import make_private_directory, replace_file
-from activities.engine.store_watch import start_call
+from activities.engine.store_group import start_call
 from activities.path_checks import path_exists
-from quorate.advice import Advice
+from quorate.common.advice import Advice
+from quorate.common.errors import AlreadyThere, Failed, QuorateError, Unreachable
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
-from quorate.errors import AlreadyThere, Failed, QuorateError, Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, ObjectStores
 

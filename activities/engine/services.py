@@ -2,19 +2,19 @@
 
 import time
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, AuditWriter, OpenJournal
-from activities.engine.undelivered_files import UndeliveredFiles
+from activities.engine.unsent_objects import UndeliveredFiles
 from activities.links import MeasuredLinks
 from quorate.backup.catalogue import BackupIndex, Manifest, load_backup_index
-from quorate.backup.manifest_signature import find_untrusted_backups
+from quorate.backup.signatures import find_untrusted_backups
 from quorate.backup.signers import TrustedSigners
-from quorate.converge import Clock, Heartbeat
+from quorate.common.converge import Clock, Heartbeat
+from quorate.common.errors import NoSpace, Unreachable
 from quorate.engine.step_results import Delivery
-from quorate.errors import NoSpace, Unreachable
 from quorate.inventory.stores import Store
 from quorate.ports import (
     Certificates,
@@ -141,3 +141,13 @@ def build_services(
         deferring_stores,
         links or MeasuredLinks(),
     )
+
+
+# How work that a command runs in its own process tells the command which step is running.
+
+StepTracker = Callable[[str], AbstractContextManager[None]]
+"""Takes the key of a step. The step runs inside the returned context, and has failed if an exception leaves it."""
+
+
+def track_nothing(_step: str) -> AbstractContextManager[None]:
+    return nullcontext()

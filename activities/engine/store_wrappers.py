@@ -11,10 +11,10 @@ from threading import Thread
 
 from activities.attempt import track_transfer
 from quorate.backup.catalogue import find_snapshot_directory, is_restore_outcome
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import QuorateError, Unreachable
+from quorate.common.incomplete_uploads import IncompleteUpload
 from quorate.continuous.segment import LOG_FOLDER
-from quorate.converge import Heartbeat
-from quorate.errors import QuorateError, Unreachable
-from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.ports import ObjectStore, StoreCache, StoredObject
 

@@ -1,22 +1,29 @@
-"""Keep in the state directory what a store does not take, and send it later. So a restore only needs to read."""
+"""Keep in the state directory what a store does not take or still lacks, and send it later."""
 
+import json
 import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from pathlib import Path
 
+from pydantic import TypeAdapter, ValidationError
+
 from activities.attempt import show_transfer
+from activities.durable_files import make_private_directory, replace_file
 from activities.engine.store_wrappers import StoreWrapper, merge_listings
 from activities.streams.checksums import StreamChecksum, drain_stream
 from quorate.backup.catalogue import FOLD_FOLDER, MANIFEST_FILE, find_snapshot_directory
-from quorate.converge import Heartbeat
-from quorate.errors import AlreadyThere, Corrupt, QuorateError
+from quorate.backup.store_listing import StoreGap, UndeliveredBackup, UndeliveredLog, list_store_gaps
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import AlreadyThere, Corrupt, Failed, QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
+
+# Keep in the state directory what a store does not take, and send it later. So a restore only needs to read.
 
 UNSENT_FOLDER = "unsent"
 REFUSALS_MAX = 5  # in one round
@@ -121,3 +128,57 @@ def hash_object(store: ObjectStore, key: str) -> str:
     checksum = StreamChecksum()
     drain_stream(checksum.of(store.get(key)))
     return checksum.sha256
+
+
+# The records of what the stores lack, as files in the state directory. Each has a file of its own.
+
+UNDELIVERED_FOLDER = "undelivered"  # in the state directory, with a folder for each cluster
+
+
+@dataclass(frozen=True, slots=True)
+class UndeliveredFiles:
+    state: Path
+
+    def write_record(self, record: UndeliveredBackup | UndeliveredLog) -> None:
+        """Write a record so that it survives a loss of power. Failed if the disk does not take it."""
+        path = self._get_path(record)
+        try:
+            make_private_directory(path.parent)
+            replace_file(path, json.dumps(asdict(record)).encode())
+        except OSError as error:
+            raise Failed(f"{path} cannot be written: {error}") from error
+
+    def remove_record(self, record: UndeliveredBackup | UndeliveredLog) -> None:
+        with suppress(OSError):  # a record that stays only leads to one more look
+            self._get_path(record).unlink()
+
+    def list_clusters(self) -> list[str]:
+        return sorted(path.name for path in (self.state / UNDELIVERED_FOLDER).glob("*"))
+
+    def list_backups(self, cluster: str) -> list[UndeliveredBackup]:
+        return list(self._read_records(cluster, "backup", UndeliveredBackup))
+
+    def list_logs(self, cluster: str) -> list[UndeliveredLog]:
+        return list(self._read_records(cluster, "log", UndeliveredLog))
+
+    def list_gaps(self, cluster: str, stores: Iterable[str], *, has_log: bool) -> tuple[StoreGap, ...]:
+        logs = self.list_logs(cluster) if has_log else ()
+        return list_store_gaps(stores, self.list_backups(cluster), logs, time.time())
+
+    def _read_records[Record: (UndeliveredBackup, UndeliveredLog)](
+        self, cluster: str, kind: str, record_type: type[Record]
+    ) -> Iterator[Record]:
+        """Read the records. One that is not understood is left out, and stops no other."""
+        paths: list[Path] = []
+        with suppress(OSError):
+            paths = sorted((self.state / UNDELIVERED_FOLDER / cluster).glob(f"{kind}-*.json"))
+        adapter = TypeAdapter(record_type) if paths else None
+        for path in paths:
+            assert adapter
+            with suppress(OSError, ValidationError):
+                yield adapter.validate_json(path.read_bytes())
+
+    def _get_path(self, record: UndeliveredBackup | UndeliveredLog) -> Path:
+        kind, subject = ("backup", record.directory) if isinstance(record, UndeliveredBackup) else ("log", "")
+        name = sha256(f"{record.store} {subject}".encode()).hexdigest()[:32]
+        return self.state / UNDELIVERED_FOLDER / record.cluster / f"{kind}-{name}.json"

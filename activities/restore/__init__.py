@@ -1,1 +1,1 @@
-"""Steps on nodes and members that restore a cluster or replace a member."""
+"""Survey a cluster for a restore, and run the steps that restore it or replace a member."""

@@ -4,28 +4,28 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from activities.cluster.bundle_reader import read_bundled_token
-from activities.cluster.start_survey import examine_start, read_database_keys
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, NodeStep, define_step
+from activities.restore.start_survey import examine_start, read_database_keys
 from activities.streams.checksums import verify_sha256
-from activities.streams.compression import decompress_zstd
-from activities.streams.damage_check import DamageCheck
-from activities.streams.encryption import decrypt_stream
+from activities.streams.codecs import decompress_zstd, decrypt_stream
 from activities.streams.node_upload import send_to_node
-from quorate.advice import advise
-from quorate.converge import Receipt, RemainingActs, require_success
-from quorate.distributions.bootstrap_data import STORED_PREFIXES, StoredData, parse_stored_data
-from quorate.distributions.old_token import (
+from activities.streams.snapshot_reader import DamageCheck
+from quorate.common.advice import advise
+from quorate.common.converge import Receipt, RemainingActs, require_success
+from quorate.common.errors import Refusal
+from quorate.engine.approved_plan import NodePlan
+from quorate.node.data.bootstrap_files import LIST_FILE, FilesAside, parse_differing_files
+from quorate.node.distributions.server_state import (
+    ServerState,
     TokenFiles,
     assume_token,
     build_secret_write,
     build_token_files,
     format_present_tokens,
+    read_server_state,
 )
-from quorate.distributions.server_state import ServerState, read_server_state
-from quorate.engine.approved_plan import NodePlan
-from quorate.errors import Refusal
-from quorate.node.data.bootstrap_files import LIST_FILE, FilesAside, parse_differing_files
+from quorate.node.distributions.start_checks import STORED_PREFIXES, StoredData, parse_stored_data
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.remote.command import Command, Ticket

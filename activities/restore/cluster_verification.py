@@ -7,20 +7,16 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from activities.attempt import AttemptThreads
-from activities.cluster.queries import PARALLEL, try_asking
-from activities.cluster.tunnels import Tunnels, tunnel_or_connect
+from activities.cluster.queries import PARALLEL, Tunnels, try_asking, tunnel_or_connect
 from activities.engine.audited import AuditedEtcds
 from activities.engine.deadlines import Deadline
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.restore.node_activities import NodeActivities
 from activities.streams.pipeline import run_both
-from quorate.advice import advise
-from quorate.converge import ActRun, Receipt, require_success
-from quorate.engine.approved_plan import NodePlan
-from quorate.engine.step_input import ClusterStepInput
-from quorate.engine.step_results import EtcdVerification, StagedData
-from quorate.errors import (
+from quorate.common.advice import advise
+from quorate.common.converge import ActRun, Receipt, require_success
+from quorate.common.errors import (
     CommandFailed,
     Corrupt,
     DidNotConverge,
@@ -30,6 +26,9 @@ from quorate.errors import (
     Refusal,
     Unreachable,
 )
+from quorate.engine.approved_plan import NodePlan
+from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.step_results import EtcdVerification, StagedData
 from quorate.etcd.consistency_checks import (
     find_content_mismatch,
     find_hash_mismatch,
@@ -39,12 +38,12 @@ from quorate.etcd.consistency_checks import (
 )
 from quorate.etcd.members import EtcdStatus, HashKV, compute_member_id
 from quorate.etcd.membership import order_leader_last
-from quorate.etcd.own_keys import build_canary_key
+from quorate.etcd.routine_keys import build_canary_key
 from quorate.kubernetes.admission_fence import BINDING_KEY
-from quorate.node.data.staged_digest import build_digest_command, list_undecided_nodes
+from quorate.node.data.data_directory import build_digest_command, list_undecided_nodes
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
-from quorate.restore.canary_writes import find_overtaken_mark
+from quorate.restore.extra_steps import find_overtaken_mark
 
 POLL_S = 0.1
 RECONNECT_S = 5.0  # longer than an election

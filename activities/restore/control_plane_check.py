@@ -13,20 +13,19 @@ from dataclasses import dataclass
 from functools import partial
 from urllib.parse import urlsplit
 
-from activities.cluster.queries import ask_all
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.queries import ForwardedApis, ask_all
 from activities.engine.audited import AuditWriter
 from activities.engine.deadlines import Deadline
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, Facts, define_step
+from quorate.common.errors import DidNotConverge, Forbidden, QuorateError, Refusal, Unreachable
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import ApiVerification
-from quorate.errors import DidNotConverge, Forbidden, QuorateError, Refusal, Unreachable
-from quorate.node.controllers.controller_leases import LEASE_CONTROLLERS, LeaderElection
+from quorate.node.controllers import LEASE_CONTROLLERS, LeaderElection
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.log_errors import build_error_query, choose_cause_line
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode
-from quorate.restore import virtual_address
+from quorate.restore import join_recovery
 from quorate.restore.former_members import list_url_hosts
 from quorate.restore.outage import describe_unreadable_secrets
 
@@ -55,15 +54,15 @@ class ControlPlaneActivities:
             written = [step.clock.time() for _ in self._serving(step, self._at(step.task, stack), deadline)]
         return ApiVerification(first_write=min(written, default=None)).encode()
 
-    @define_step(virtual_address.ADDRESS_STEP.verb, has_receipt=False)
+    @define_step(join_recovery.ADDRESS_STEP.verb, has_receipt=False)
     def find_address(self, step: ClusterStep) -> dict[str, str]:
         """Return the virtual address by the member whose node has it now. A silent node is passed over."""
         node_plans = {each.member: each for each in step.task.shares}
 
         def read_address(name: str) -> str:
-            query = virtual_address.build_address_query(node_plans[name], step.task.api_urls)
+            query = join_recovery.build_address_query(node_plans[name], step.task.api_urls)
             output = b"".join(self.services.hosts.read(node_plans[name].node, query))
-            return virtual_address.parse_virtual_address(output.decode(errors="replace"))
+            return join_recovery.parse_virtual_address(output.decode(errors="replace"))
 
         answers = ask_all(node_plans, read_address, step.task.patience_s)
         return {name: each for name, each in answers.items() if isinstance(each, str) and each}

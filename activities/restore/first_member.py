@@ -13,14 +13,13 @@ from activities.restore.cluster_verification import run_for_each
 from activities.restore.node_activities import NodeActivities, build_restored
 from activities.restore.quorum_watch import QuorumWatch
 from activities.streams.pipeline import run_both
-from quorate.converge import ActRun, Receipt, RemainingActs, require_success
-from quorate.database.last_revision import read_consistent_index
-from quorate.database.wal import LogPosition
-from quorate.engine.approved_plan import NodePlan, SnapshotRef
-from quorate.engine.first_member import LastAnswer
+from quorate.common.converge import ActRun, Receipt, RemainingActs, require_success
+from quorate.common.errors import CommandFailed, Corrupt, DidNotConverge, NoAnswer, Refusal
+from quorate.engine.approved_plan import LastAnswer, NodePlan, SnapshotRef
 from quorate.engine.step_input import NodeStepInput
 from quorate.engine.step_results import SourceAnswer, TakenSnapshot
-from quorate.errors import CommandFailed, Corrupt, DidNotConverge, NoAnswer, Refusal
+from quorate.etcd.database.last_revision import read_consistent_index
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import get_minor_version
 from quorate.node.data.own_database import OwnDatabase, find_damage, parse_status_revision
 from quorate.node.facts.probe import NodeState, Probe

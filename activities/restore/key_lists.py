@@ -8,24 +8,37 @@ Only names are saved, because the values would be a second copy of every Secret.
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from datetime import datetime
+from functools import cache
+from itertools import islice
 
 from activities.attempt import get_attempt
+from activities.cluster.outage_survey import build_database_reader
 from activities.cluster.queries import ask_all, try_asking
-from activities.continuous.change_log import open_change_log
+from activities.continuous.change_log import ChangeLog, open_change_log
+from activities.continuous.fold_file import open_database_copy
+from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.restore.cluster_verification import read_member_states
-from activities.restore.kept_keys import find_newest_database, read_kept_keys
-from activities.restore.lost_writes import LostWrites, read_lost_writes
-from activities.streams.compression import compress_zstd, decompress_zstd
-from activities.streams.encryption import decrypt_stream, encrypt_stream
-from quorate.converge import Receipt
+from activities.streams.codecs import compress_zstd, decompress_zstd, decrypt_stream, encrypt_stream
+from quorate.common.converge import Receipt
+from quorate.common.errors import AlreadyThere, Corrupt, Failed, NoAnswer, QuorateError, Unreachable
+from quorate.common.link import SURVEY_ROUND_TRIPS
+from quorate.common.quantities import format_size
+from quorate.continuous.changes import has_only_heartbeats
+from quorate.continuous.fold_index import KEY_BUCKET, TICK_STEPS
+from quorate.continuous.log_index import BACKUP_TIME_ERROR_S, Chain, LogIndex
+from quorate.continuous.moment_survey import LATER_REVISIONS_MAX
 from quorate.engine.record_layout import get_record_directory
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import KeyListing
-from quorate.errors import AlreadyThere, Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import LossAccount, account_loss
+from quorate.etcd.database.bbolt import read_meta_page
+from quorate.etcd.database.last_revision import START_BYTES, ReadAt, find_last_revision
+from quorate.etcd.database.records import decode_record_name, read_key_traits
+from quorate.etcd.database.tree_reader import TreeReader
 from quorate.etcd.key_differences import (
     KEYS_MAX,
     LISTED_KEY_BYTES,
@@ -39,8 +52,9 @@ from quorate.etcd.key_differences import (
 )
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
-from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import EtcdClient, ObjectStore
+from quorate.remote.command import Command, Node
+from quorate.restore.outage import USUAL_COMPRESSION
 
 PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
 LIST_S, LOG_S = 20.0, 15.0
@@ -228,3 +242,160 @@ def build_list_key(task: ClusterStepInput) -> str:
 def choose_page_keys(keys: int, size_bytes: int) -> int:
     """Choose the page size by the memory that a member can spare."""
     return max(16, min(PAGE_KEYS, PAGE_BYTES * keys // max(1, size_bytes)))
+
+
+# Read the names of the former keys from a database that a restore has kept on a node. The file is only read.
+
+SEARCH_S = 10.0  # to read the last revision of every kept database
+TRANSFER_S = 10.0  # a transfer that is expected to take longer is not begun: the next backup needs the link
+READ_S = 30.0  # for the transfer and the reading of its records together
+
+
+@dataclass(frozen=True, slots=True)
+class KeptDatabase:
+    """A kept database. Its revision can be lower than that of its log, if its member was killed."""
+
+    node: Node
+    path: str
+    revision: int
+    size_bytes: int
+
+
+def find_newest_database(services: Services, task: ClusterStepInput) -> KeptDatabase | None:
+    """Find the kept database with the highest revision; None if the restored member's own data is the newest."""
+    source = task.source.member if task.source and not task.source.operation else ""
+
+    def inspect_database(name: str) -> KeptDatabase:
+        node_plan = task.get_node_plan(name)
+        kept = node_plan.get_data_dir(task.operation).kept
+        path = f"{kept}/snap/db" if node_plan.mounted else f"{kept}/member/snap/db"
+        read = cache(build_database_reader(services.hosts.hosts, node_plan.node, path))
+        size_bytes = read_meta_page(read(0, START_BYTES)).db_bytes
+        return KeptDatabase(node_plan.node, path, find_last_revision(read).revision, size_bytes)
+
+    names = (each.member for each in task.shares if each.data_inode and each.member != source)
+    answers = ask_all(names, inspect_database, services.links.extend_wait(SEARCH_S, SURVEY_ROUND_TRIPS))
+    readable = (each for each in answers.values() if isinstance(each, KeptDatabase))
+    newest = max(readable, key=lambda each: each.revision, default=None)
+    if source:
+        return newest if newest and newest.revision > task.snapshot.revision else None
+    if newest is None:
+        errors = "; ".join(f"{name}: {each.reason}" for name, each in answers.items() if isinstance(each, NoAnswer))
+        raise Failed(
+            f"no kept database can be read: {errors}" if errors else "no node had a database to compare with"
+        )
+    return newest
+
+
+def read_kept_keys(services: Services, task: ClusterStepInput, database: KeptDatabase) -> dict[str, int]:
+    """Return the revision of each key's last write. The database is copied into an encrypted temporary file."""
+    node, snapshot = database.node, task.snapshot
+    subject = f"the kept database of {node.name} ({format_size(database.size_bytes)})"
+    link = services.links.get_link(node.host)
+    compression = snapshot.stored_bytes / snapshot.size_bytes if snapshot.stored_bytes else USUAL_COMPRESSION
+    sent_bytes = database.size_bytes * (compression if link.is_slower_than_gzip else 1)
+    if (transfer_s := link.compute_transfer_s(sent_bytes)) > TRANSFER_S:
+        raise Failed(f"{subject} was not read, because it would occupy the link for {transfer_s:.0f} s")
+    deadline = start_deadline(services.clock, READ_S)
+
+    def note_progress() -> None:
+        services.tick(f"reading {subject}")
+        if deadline.is_over:
+            raise Failed(f"{subject} took longer than {READ_S:.0f} s to read")
+
+    def fetch_database() -> Iterator[bytes]:
+        for chunk in services.hosts.read(
+            node, Command(("cat", "--", database.path), prints_much=True, is_secret=True)
+        ):
+            note_progress()
+            yield chunk
+
+    try:
+        with open_database_copy(fetch_database(), services.fold_directory, services.tick) as copy:
+            return list_key_revisions(copy.read, note_progress)
+    except Corrupt as error:
+        raise Corrupt(f"{subject} is damaged: {error}") from error
+
+
+def list_key_revisions(read: ReadAt, note_progress: Callable[[], None]) -> dict[str, int]:
+    reader, revisions = TreeReader(read), dict[str, int]()
+    began = get_attempt().read_clock()
+    for count, leaf in enumerate(reader.read_leaves(reader.read_buckets()[KEY_BUCKET])):
+        if not count % TICK_STEPS:
+            # The limit of the attempt would fail the restore, and that of `note_progress` does not.
+            get_attempt().note_position("kept keys", count * reader.meta.page_bytes, began)
+            note_progress()
+        for name, record, _ in leaf:
+            if not record:  # it has raised the revision in an earlier restore
+                continue
+            revision, _, is_tombstone = decode_record_name(name)
+            key = read_key_traits(record)[0].decode(errors="backslashreplace")
+            if is_tombstone:
+                revisions.pop(key, None)
+            else:
+                revisions[key] = revision
+        if len(revisions) > KEYS_MAX:
+            raise Failed(f"more than {KEYS_MAX} keys are not listed")
+    return revisions
+
+
+# Read from the change log which writes a restore has taken back, up to the stop of etcd.
+
+
+@dataclass(frozen=True, slots=True)
+class LostWrites:
+    account: LossAccount = field(default_factory=lambda: LossAccount(0.0))
+    late_keys: dict[str, int] = field(default_factory=dict)  # the last revision of each; 0 after a deletion
+    last_revision: int = 0  # up to which `late_keys` complete the former keys
+
+
+def read_lost_writes(log: ChangeLog, task: ClusterStepInput, listed_revision: int) -> Iterator[LostWrites]:
+    """Bound the loss, and then add the keys that were written after `listed_revision`.
+
+    The bounds come first, so that a caller has them even if the keys take too long.
+    """
+    index = log.read_index()
+    chain = find_source_chain(index, task)
+    if chain is None:
+        return
+    account = account_chain_loss(log, index, chain, task.snapshot.revision)
+    yield LostWrites(account)
+    later_chains = index.chains[index.chains.index(chain) + 1 :]
+    was_replaced = any(each.base_revision < task.lowest_revision for each in later_chains)
+    if was_replaced or not chain.base_revision <= listed_revision < chain.last_revision:
+        return
+    late_keys = {
+        change.key.decode(errors="backslashreplace"): 0 if change.is_deletion else each.revision
+        for each in log.read_transactions(chain.id, after=listed_revision, index=index)
+        for change in each.changes
+    }
+    yield LostWrites(account, late_keys, chain.last_revision)
+
+
+def find_source_chain(index: LogIndex, task: ClusterStepInput) -> Chain | None:
+    """Find the chain of the restored data. A later one with the same revisions is that of a wiped cluster."""
+    if task.moment and task.moment.moment.chain:
+        return index.find_chain(task.moment.moment.chain)
+    snapshot = task.snapshot
+    if not index.chains or (task.source and task.source.operation):  # kept data is older than its snapshot
+        return None
+    taken_at = datetime.fromisoformat(snapshot.created_at).timestamp() + BACKUP_TIME_ERROR_S
+    own = (
+        each
+        for each in reversed(index.chains)
+        if each.cluster_id == snapshot.cluster_id
+        and (each.beginning.at <= taken_at or snapshot.id in each.named_backups)
+    )
+    return next((each for each in own if each.base_revision <= snapshot.revision <= each.last_revision), None)
+
+
+def account_chain_loss(log: ChangeLog, index: LogIndex, chain: Chain, revision: int) -> LossAccount:
+    if not chain.cover:
+        return LossAccount(0.0)
+    (last,) = log.read_transactions(chain.id, after=chain.last_revision - 1, index=index)
+    account = LossAccount(last.not_before, ended_after=last.not_before, revisions=last.revision - revision)
+    for each in islice(log.read_transactions(chain.id, after=revision, index=index), LATER_REVISIONS_MAX):
+        account = replace(account, began_after=each.not_before)
+        if not has_only_heartbeats(each.changes):
+            return replace(account, began_before=each.not_after)
+    return account

@@ -7,23 +7,22 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import cycle
 
-from activities.cluster.queries import ask_all
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.queries import ForwardedApis, ask_all
 from activities.engine.audited import AuditWriter
 from activities.engine.deadlines import Deadline, start_deadline
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, Facts, define_step
-from quorate.comparison.descriptions import EDIT_RECORD
-from quorate.comparison.kubernetes_observations import find_kube_node, find_running_images
+from quorate.cluster.comparison.observations import find_kube_node, find_running_images
+from quorate.cluster.comparison.regressions import EDIT_RECORD
+from quorate.common.errors import Denied, QuorateError, Unreachable
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_results import Leftover
-from quorate.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.machines import is_loopback_url
-from quorate.kubernetes.kubeadm_config import has_local_etcd
-from quorate.kubernetes.kubeadm_fields import (
+from quorate.kubernetes.kubeadm import (
     correct_etcd_arguments,
     correct_server_list,
     correct_versions,
+    has_local_etcd,
     list_record_edits,
 )
 from quorate.node.facts.probe import NodeState, Probe

@@ -11,19 +11,23 @@ from activities.cluster.queries import ask_all
 from activities.engine.audited import AuditedHosts
 from activities.engine.deadlines import ignore_progress
 from activities.restore.node_activities import LAST_TURN
-from activities.streams.compression import decompress_any
-from quorate.cluster.left_out_members import MEMBERSHIP_OPERATIONS, LeftOutMember, drop_returned_members
-from quorate.converge import Clock, Decide, converge
-from quorate.database.wal import build_log_owner_command, read_log_position
-from quorate.errors import QuorateError
+from activities.streams.codecs import decompress_any
+from quorate.cluster.outside_members import MEMBERSHIP_OPERATIONS, LeftOutMember, drop_returned_members
+from quorate.common.converge import Clock, Decide, converge
+from quorate.common.errors import QuorateError
+from quorate.common.operation_ids import parse_operation_time
+from quorate.etcd.database.wal import build_log_owner_command, read_log_position
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import NodeClaim
 from quorate.node.facts.probe import NodeState
-from quorate.node.supervision.freeze_note import FreezeNote, format_freeze_note
-from quorate.node.supervision.supervised_processes import NodeServices, SupervisedProcess
-from quorate.operation_ids import parse_operation_time
+from quorate.node.supervision.supervised_processes import (
+    FreezeNote,
+    NodeServices,
+    SupervisedProcess,
+    format_freeze_note,
+)
 from quorate.ports import EtcdClients, RemoteNode
 from quorate.remote.command import Command, Node, Ticket, build_node
 from quorate.restore.node_plans import build_component, build_supervised_process, list_url_ports

@@ -7,9 +7,9 @@ from activities.cluster.bundle_reader import read_verified_bundle
 from activities.engine.services import Services
 from activities.engine.step_context import NodeStep, define_step
 from activities.streams.node_upload import send_to_node
-from quorate.converge import Decide, Receipt, RemainingActs, require_success
+from quorate.common.converge import Decide, Receipt, RemainingActs, require_success
+from quorate.common.errors import Corrupt
 from quorate.engine.step_results import LaidFiles
-from quorate.errors import Corrupt
 from quorate.node import missing_files
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.processes import KUBELET_UNIT

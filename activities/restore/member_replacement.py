@@ -3,18 +3,21 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import wraps
+from functools import partial, wraps
+from urllib.parse import urlsplit
 
 from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
-from activities.engine.step_context import ClusterStep, Facts, StepActivities, define_step
+from activities.engine.step_context import ClusterStep, Facts, NodeStep, StepActivities, define_step
 from activities.restore.cluster_verification import read_member_states
 from activities.restore.quorum_watch import QuorumWatch
+from quorate.common.actor_names import is_automatic
+from quorate.common.converge import Decide, Receipt
+from quorate.common.errors import Denied, Failed, Missing, QuorateError, Refusal, Unreachable
 from quorate.engine.approved_plan import MemberReplacement, NodePlan
-from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
-from quorate.engine.step_input import ClusterStepInput
+from quorate.engine.gates import UNCOMPARED, is_scan_unnoticed
+from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.step_results import MemberChange
-from quorate.errors import Denied, Failed, Missing, QuorateError, Refusal, Unreachable
 from quorate.etcd.consistency_checks import find_hash_mismatch
 from quorate.etcd.defragmentation import NOSPACE_ALARM, list_nospace_members
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember
@@ -26,9 +29,14 @@ from quorate.etcd.membership import (
     get_member_list,
     order_leader_last,
 )
-from quorate.etcd.own_keys import build_canary_key
+from quorate.etcd.routine_keys import build_canary_key
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.distributions.rejoin import find_join_url_problem, format_dial_address
+from quorate.node.distributions.server_state import read_server_state
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.node.join.member_join import MemberRejoin
 from quorate.ports import EtcdClient
-from quorate.text.actor_names import is_automatic
+from quorate.remote.command import Command
 
 POLL_S = 0.5
 
@@ -244,3 +252,50 @@ def get_replaced(task: ClusterStepInput) -> MemberReplacement:
 
 def find_replaced_node(task: ClusterStepInput) -> NodePlan:
     return next(each for each in task.shares if each.member == get_replaced(task).member)
+
+
+# The steps on the node of a server that joins its cluster by itself.
+
+
+@dataclass(frozen=True)
+class MemberRejoinActivities:
+    services: Services
+
+    @define_step("nodes.prepare_rejoin")
+    def prepare(self, step: NodeStep) -> Receipt:
+        """Write the address to join. Then read the settings again, because other settings may overrule it."""
+        receipt = self._converge(step, build_rejoin(step.task).prepare)
+        hosts, node_plan = self.services.hosts, step.task.share
+        distribution = node_plan.etcd.distribution
+        assert distribution, "only the plan for a distribution has this step"
+        read = partial(hosts.read_output, node_plan.node, ticket=step.ticket)
+        url = read_server_state(read, node_plan.etcd.name, distribution.id).settings.get_value("server")
+        own_hosts = (node_plan.node.host, *(urlsplit(each).hostname or "" for each in node_plan.peer_urls))
+        problem = find_join_url_problem(url, own_hosts)
+        if not problem:
+            address = format_dial_address(url)
+            state = hosts.survey(node_plan.node, Probe(dials=(address,))).dials.get(address, "untried")
+            problem = "" if state in {"open", "untried"} else f"it cannot connect to {url} ({state})"
+        if problem:
+            raise Refusal(
+                f"{node_plan.member} could not join the cluster: {problem}; no member was stopped or removed"
+            )
+        return receipt
+
+    @define_step("nodes.undo_rejoin")
+    def undo(self, step: NodeStep) -> Receipt:
+        return self._converge(step, build_rejoin(step.task).undo)
+
+    @define_step("nodes.finish_rejoin")
+    def finish(self, step: NodeStep) -> Receipt:
+        return self._converge(step, build_rejoin(step.task).remove_file)
+
+    def _converge(self, step: NodeStep, decide: Decide[NodeState, Command]) -> Receipt:
+        host = self.services.hosts.at(step.task.share.node, build_rejoin(step.task).look(), step.ticket)
+        return step.converge_host(host, decide, step.task.patience_s).receipt
+
+
+def build_rejoin(task: NodeStepInput) -> MemberRejoin:
+    join_file = task.replaced.join_file if task.replaced else None
+    assert join_file, "this step exists only in a plan in which a server rejoins"
+    return MemberRejoin(join_file, task.data_dir, DirectoryOwnership(task.share.owner, task.share.mode))

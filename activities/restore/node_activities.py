@@ -9,40 +9,48 @@ from activities.engine.services import Services
 from activities.engine.step_context import Facts, NodeStep, define_step
 from activities.restore.quorum_watch import QuorumWatch
 from activities.streams.checksums import verify_sha256
-from activities.streams.compression import decompress_any
-from activities.streams.damage_check import DamageCheck
-from activities.streams.encryption import decrypt_stream
-from activities.streams.node_upload import FileSource, send_file, send_program, send_restore_tool
-from activities.streams.shared_reads import SharedReads
-from quorate.advice import advise
+from activities.streams.codecs import decompress_any, decrypt_stream
+from activities.streams.node_upload import FileSource, SharedReads, send_file, send_program, send_restore_tool
+from activities.streams.snapshot_reader import DamageCheck
 from quorate.cluster.outside_members import describe_opened_ports
-from quorate.continuous.restored_state import RestoredState
-from quorate.converge import ActRun, ConvergeResult, Decide, Receipt, RemainingActs, Wait, converge, require_success
-from quorate.distributions.old_token import TokenFiles
+from quorate.common.advice import advise
+from quorate.common.converge import (
+    ActRun,
+    ConvergeResult,
+    Decide,
+    Receipt,
+    RemainingActs,
+    Wait,
+    converge,
+    require_success,
+)
+from quorate.common.errors import CommandFailed, DidNotConverge, Refusal
+from quorate.common.link import SURVEY_ROUND_TRIPS
+from quorate.common.operation_ids import parse_operation_time
+from quorate.continuous.changes import RestoredState
 from quorate.engine.approved_plan import SnapshotRef
 from quorate.engine.step_input import NodeStepInput
 from quorate.engine.step_results import ClientWrites, NodeRelease, StagedData
-from quorate.errors import CommandFailed, DidNotConverge, Refusal
-from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.node.data.data_directory import RestoreCommand, build_trailer_check
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.data.own_database import prove_open_database
+from quorate.node.distributions.server_state import TokenFiles
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.firewall.client_firewall import PEER_TABLE
-from quorate.node.join.member_join_trial import MemberJoinTrial
+from quorate.node.join.member_join import MemberJoinTrial
 from quorate.node.programs.etcd_release import ReleaseProgram, build_flag_trial
 from quorate.node.programs.restore_tool import IMAGE_ETCD, UploadedTool
 from quorate.node.supervision.log_errors import find_exit_reason, quote_log
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import merge_acts
-from quorate.operation_ids import parse_operation_time
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import list_missing_syncs
-from quorate.restore.client_writes import build_whole_log_command, count_client_writes
-from quorate.restore.exited_member import (
+from quorate.restore.undo import (
     START_WAIT_S,
     build_exit_probe,
+    build_whole_log_command,
+    count_client_writes,
     keep_empty_member_stopped,
     list_data_paths,
     needs_start,

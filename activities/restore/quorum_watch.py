@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from activities.cluster.queries import ask_all
 from activities.engine.services import Services
-from quorate.errors import DidNotConverge
+from quorate.common.errors import DidNotConverge
 from quorate.etcd.members import EtcdTarget
 from quorate.remote.command import Ticket
 

@@ -1,1 +1,1 @@
-"""The steps of work on one member after another."""
+"""The survey and the steps of work on one member after another."""

@@ -8,24 +8,24 @@ from urllib.parse import urlsplit
 from activities.engine.step_context import ClusterStep, define_step
 from activities.rolling.certificate_rotation import CertificateActivities
 from activities.rolling.member_restart import RestartActivities
-from activities.rolling.other_etcds import list_other_clusters
-from activities.rolling.rolling_cluster import RollingActivities, RollingCluster
+from activities.rolling.rolling_cluster import RollingActivities, RollingCluster, list_other_clusters
+from quorate.common.errors import Failed, Refusal
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import Failed, Refusal
 from quorate.node.facts.file_listing import build_file_listing, parse_file_listing
 from quorate.node.supervision.process_restart import ProcessRestart, build_file_write
-from quorate.node.tls.authority_files import (
+from quorate.node.tls.leaf_files import CLIENT, PEER, PEER_CLIENT, SERVER
+from quorate.node.tls.leaf_renewal import (
     PEM_BLOCK,
     AuthorityPlaces,
+    LeafRenewal,
+    RenewedPair,
     add_authority,
     build_handshake,
     build_key_swap,
     drop_authority,
     format_staged_key,
 )
-from quorate.node.tls.leaf_files import CLIENT, PEER, PEER_CLIENT, SERVER
-from quorate.node.tls.leaf_renewal import LeafRenewal, RenewedPair
 from quorate.remote.command import Command, get_reference_path
 from quorate.remote.disk_sync import build_write_command
 

@@ -10,11 +10,11 @@ from urllib.parse import urlsplit
 
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, Facts, NodeStep, define_step
-from quorate.converge import Decide, Receipt, require_success
+from quorate.common.converge import Decide, Receipt, require_success
+from quorate.common.errors import CommandFailed, Corrupt, Denied, DidNotConverge, QuorateError, Refusal
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import Leftover
-from quorate.errors import CommandFailed, Corrupt, Denied, DidNotConverge, QuorateError, Refusal
 from quorate.kubernetes.kubeconfig import parse_kubeconfig, replace_client_pair
 from quorate.node.facts.certificates import Certificate, is_from_kubeadm
 from quorate.node.facts.probe import NodeState

@@ -1,44 +1,56 @@
 """Free space in the databases of a cluster, one member after another."""
 
-from contextlib import nullcontext, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
 from activities.attempt import AttemptThreads
 from activities.continuous.change_log import open_change_log
 from activities.continuous.compaction_wait import ReadFollowerState, read_no_follower, wait_for_log
+from activities.engine.deadlines import ignore_progress
 from activities.engine.step_context import ClusterStep, Facts, define_step
-from activities.rolling.member_drain import drain_member, end_drain
 from activities.rolling.rolling_cluster import RollingActivities, RollingCluster, find_leader
 from quorate.backup.catalogue import age
-from quorate.cluster.agreement import is_alarm_left_over
+from quorate.cluster.data_source import is_alarm_left_over
 from quorate.cluster.state import ClusterState
-from quorate.engine.member_scans import UNCOMPARED, is_scan_unnoticed
+from quorate.common.actor_names import is_automatic
+from quorate.common.errors import CommandFailed, DidNotConverge, Failed, NoSpace, QuorateError, Refusal, Unreachable
+from quorate.engine.gates import UNCOMPARED, is_scan_unnoticed
 from quorate.engine.step_results import Compaction, Defragmentation, MemberChange, QuotaState
-from quorate.errors import CommandFailed, DidNotConverge, Failed, NoSpace, QuorateError, Refusal, Unreachable
-from quorate.etcd.compaction import KEPT_S, choose_compaction
-from quorate.etcd.consistency_checks import find_hash_mismatch
+from quorate.etcd.consistency_checks import describe_hashes, find_hash_mismatch
 from quorate.etcd.defragmentation import (
+    KEPT_S,
     NOSPACE_ALARM,
     QUOTA_PART_DATA,
     QUOTA_PART_TIGHT,
+    choose_compaction,
+    describe_largest_kinds,
+    describe_largest_prefixes,
     estimate_defragmentation_s,
     has_free_pages,
     is_use_near_quota,
     list_members_above,
     list_nospace_members,
     needs_drain,
+    sample_keys,
 )
-from quorate.etcd.hash_comparison import describe_hashes
-from quorate.etcd.heartbeats import KUBERNETES_KEY
 from quorate.etcd.members import EtcdStatus
-from quorate.etcd.readiness import SETTLED_S, MemberReading, get_statuses
-from quorate.etcd.space_usage import describe_largest_kinds, describe_largest_prefixes, sample_keys
+from quorate.etcd.membership import SETTLED_S, MemberReading, get_statuses
+from quorate.etcd.routine_keys import KUBERNETES_KEY
 from quorate.node.data.free_space import format_mib
 from quorate.node.facts.probe import Probe
+from quorate.node.firewall.api_drain import (
+    END_DRAIN,
+    ApiConnection,
+    ApiDrain,
+    build_connection_listing,
+    build_drain,
+    has_other_connections,
+    parse_api_connections,
+)
 from quorate.ports import RevisionSamples
 from quorate.remote.command import Command
-from quorate.rolling.maintain_gates import COPY_FACTOR
-from quorate.text.actor_names import is_automatic
+from quorate.rolling.maintain import COPY_FACTOR
 
 AGAIN_S = 2.0
 DRAIN_MARGIN_S = 30.0
@@ -234,3 +246,45 @@ def describe_backup_keys(cluster: RollingCluster, cluster_id: str) -> str:
                 largest = describe_largest_prefixes({prefix: each.keys for prefix, each in newest.live.items()})
                 return f"the backup {newest.id} has {largest}"
     return "its keys were not listed, because that needs a scan of a large database"
+
+
+# Drain a member: keep the API servers on the other members while it answers nothing.
+# A drain that fails only makes clients wait. It is reported, and never fails the step.
+
+
+@contextmanager
+def drain_member(cluster: RollingCluster, limit_s: float) -> Iterator[str]:
+    """Drain the step's member within the block. Yield which API servers keep using it, and why; "" if none does.
+
+    The nodes refuse new connections to it, also Quorate's tunnels: connect to the member before.
+    """
+    try:
+        reasons = {each.node: drain_api_server(cluster, each, limit_s) for each in cluster.task.detail.drains}
+        yield "; ".join(f"{node}: {reason}" for node, reason in reasons.items() if reason)
+    finally:
+        end_drain(cluster)
+
+
+def drain_api_server(cluster: RollingCluster, drain: ApiDrain, limit_s: float) -> str:
+    """Return why the API server keeps using the member; "" if it has left it."""
+
+    def list_connections(urls: tuple[str, ...]) -> frozenset[ApiConnection]:
+        return parse_api_connections(cluster.read_output(drain.node, build_connection_listing(urls)))
+
+    try:
+        if not (drained := list_connections(drain.drained)):
+            return ""
+        if not has_other_connections(drained, list_connections(drain.others)):
+            return "it is not connected to another member"
+        cluster.run_commands(drain.node, *build_drain(drained, limit_s))
+        stayed = drained & list_connections(drain.drained)
+    except (CommandFailed, Unreachable) as error:
+        return str(error)
+    return "its kernel cannot close connections (CONFIG_INET_DIAG_DESTROY)" if stayed else ""
+
+
+def end_drain(cluster: RollingCluster) -> None:
+    """Let the API servers connect again. It sends no heartbeat, which would end a step that is being cancelled."""
+    for each in cluster.task.detail.drains:
+        with suppress(CommandFailed, Unreachable):
+            replace(cluster, tick=ignore_progress).run_commands(each.node, END_DRAIN)

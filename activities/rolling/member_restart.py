@@ -4,17 +4,16 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.queries import ForwardedApis
 from activities.engine.step_context import ClusterStep, define_step
-from activities.rolling.other_etcds import list_other_clusters
-from activities.rolling.rolling_cluster import RollingActivities, RollingCluster
-from quorate.errors import DidNotConverge, Refusal
+from activities.rolling.rolling_cluster import RollingActivities, RollingCluster, list_other_clusters
+from quorate.common.errors import DidNotConverge, Refusal
 from quorate.etcd.defragmentation import list_nospace_members
-from quorate.etcd.readiness import SETTLED_S
+from quorate.etcd.membership import SETTLED_S
 from quorate.etcd.tunable_flags import QUOTA_FLAG
-from quorate.node.facts.etcd_config import build_etcd_config_probe
+from quorate.node.facts.effective_flags import is_same_value
+from quorate.node.facts.etcd_settings import build_etcd_config_probe
 from quorate.node.facts.file_listing import build_file_listing, parse_file_listing
-from quorate.node.facts.flag_values import is_same_value
 from quorate.node.facts.probe import Probe
 from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.supervision.log_errors import build_error_query, choose_cause_line, format_log_line

@@ -7,21 +7,20 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from activities.attempt import AttemptThreads
-from activities.cluster.tunnels import Tunnels, read_metrics
+from activities.cluster.queries import Tunnels, read_metrics
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, StepContext
-from quorate.converge import ActsDone, Decide, require_success
+from quorate.common.converge import ActsDone, Decide, require_success
+from quorate.common.errors import CommandFailed, DidNotConverge, Failed, NoAnswer, QuorateError, Unreachable
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import CommandFailed, DidNotConverge, Failed, NoAnswer, QuorateError, Unreachable
-from quorate.etcd.disk_latency import NO_FSYNCS, DiskStats
-from quorate.etcd.leadership import choose_successor
+from quorate.etcd.latencies import NO_FSYNCS, DiskStats
 from quorate.etcd.members import EtcdStatus, HashKV
-from quorate.etcd.membership import order_leader_last
-from quorate.etcd.own_keys import build_canary_key
-from quorate.etcd.readiness import MemberReading, find_unrest, get_statuses
+from quorate.etcd.membership import MemberReading, choose_successor, find_unrest, get_statuses, order_leader_last
+from quorate.etcd.routine_keys import build_canary_key
 from quorate.node.facts.probe import NodeState, Probe, merge_probes
 from quorate.node.supervision.supervised_processes import list_units_left_stopped
+from quorate.node.tls.leaf_files import OtherEtcd
 from quorate.ports import DiskStatsReader, EtcdClient, RemoteNode
 from quorate.remote.command import Command
 
@@ -258,3 +257,23 @@ def find_read_error(etcd: EtcdClient) -> str:
 def find_leader(seen: dict[str, EtcdStatus]) -> str:
     """Return the leader, or else any member that answers."""
     return max(seen, key=lambda name: (seen[name].leads, name))
+
+
+# See a second etcd on the members' nodes as a cluster of its own, so that it is restarted with the same care.
+
+
+def list_other_clusters(cluster: RollingCluster) -> Iterator[RollingCluster]:
+    """List the other clusters of the step. A step about one node has only those with a member there."""
+    task = cluster.task
+    for cluster_id in dict.fromkeys(each.cluster_id for each in task.detail.other_etcds):
+        members = {each.node: each for each in task.detail.other_etcds if each.cluster_id == cluster_id}
+        if not task.member or task.member in members:
+            node_plans = tuple(
+                build_other_node_plan(task.get_node_plan(name), each) for name, each in members.items()
+            )
+            yield replace(cluster, task=replace(task, shares=node_plans, members=tuple(members)), before={})
+
+
+def build_other_node_plan(node_plan: NodePlan, other: OtherEtcd) -> NodePlan:
+    target = other.build_target(node_plan.target, node_plan.node)
+    return replace(node_plan, etcd=other.process, control=(), target=target, peer_urls=(other.peer_url,))

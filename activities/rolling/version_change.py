@@ -9,20 +9,21 @@ from pathlib import PurePosixPath
 from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.engine.step_context import ClusterStep, Facts, define_step
-from activities.rolling.other_etcds import list_other_clusters
 from activities.rolling.rolling_cluster import (
     RollingActivities,
     RollingCluster,
+    list_other_clusters,
     require_commands_ran,
 )
 from activities.streams.node_upload import send_program
-from quorate.advice import advise
-from quorate.converge import require_success
+from quorate.common.advice import advise
+from quorate.common.converge import require_success
+from quorate.common.errors import CommandFailed, Failed, Refusal
+from quorate.drill.prove import ProveRequest, ProveStepInput, build_sandbox_request
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import V2Check
-from quorate.errors import CommandFailed, Failed, Refusal
 from quorate.etcd.members import get_minor_version
-from quorate.etcd.readiness import get_statuses
+from quorate.etcd.membership import get_statuses
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.probe import Probe
 from quorate.node.programs.etcd_release import (
@@ -37,7 +38,6 @@ from quorate.node.programs.etcd_release import (
 from quorate.node.programs.restore_tool import PROGRAM_BYTES, ImagePrograms
 from quorate.ports import ReleaseFiles
 from quorate.remote.command import Command
-from quorate.runbooks.prove import ProveRequest, ProveStepInput, build_sandbox_request
 
 REHEARSED_PROGRAM = "new-etcd"
 V2_TOOL = "etcdutl"

@@ -4,8 +4,8 @@ import hashlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 
-from quorate.advice import advise
-from quorate.errors import Corrupt
+from quorate.common.advice import advise
+from quorate.common.errors import Corrupt
 
 
 class StreamChecksum:

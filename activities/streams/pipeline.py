@@ -9,7 +9,7 @@ from contextvars import copy_context
 from dataclasses import dataclass
 
 from activities.attempt import AttemptThreads
-from quorate.converge import Clock, Heartbeat
+from quorate.common.converge import Clock, Heartbeat
 
 StreamFilter = Callable[[Iterator[bytes]], Iterator[bytes]]
 

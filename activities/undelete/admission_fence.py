@@ -7,9 +7,9 @@ from activities.engine.audited import AuditWriter
 from activities.engine.deadlines import start_deadline
 from activities.undelete.control_plane import LEASES
 from activities.undelete.live_objects import LiveObjects
-from quorate.converge import Heartbeat
-from quorate.errors import Failed, Refusal, Unreachable
-from quorate.etcd.transactions import GuardedWrite, StoredRecord
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Failed, Refusal, Unreachable
+from quorate.etcd.key_ranges import GuardedWrite, StoredRecord
 from quorate.kubernetes.admission_fence import (
     ADMISSION_GROUP,
     ADMISSION_VERSION,
@@ -27,7 +27,7 @@ from quorate.kubernetes.admission_fence import (
 )
 from quorate.kubernetes.kinds import KubeObject
 from quorate.ports import EtcdClient, KubeObjectClient
-from quorate.undelete.rights import Right
+from quorate.undelete.obstacles import Right
 
 LEASE_S = 180
 PROOF_S, PROOF_POLL_S = 30.0, 0.2  # an API server loads its policies once a second

@@ -12,38 +12,37 @@ from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext
 from quorate.backup.bundle import collect_program_flags
-from quorate.converge import Heartbeat, require_success
-from quorate.distributions.server_settings import ARGUMENTS_SOURCE
-from quorate.distributions.server_state import read_server_state
+from quorate.common.converge import Heartbeat, require_success
+from quorate.common.errors import AlreadyThere, Failed, NoAnswer, Refusal, Unreachable
+from quorate.drill.sandbox.api_server import ENCRYPTION_FLAG
 from quorate.engine.operation import OperationRequest
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.errors import AlreadyThere, Failed, NoAnswer, Refusal, Unreachable
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.machines import ApiServer, Member
 from quorate.kubernetes.encryption import EncryptionConfig, parse_encryption_config
-from quorate.node.controllers.controller_hold import ControllerHold
-from quorate.node.controllers.controller_pause import (
+from quorate.node.controllers import (
     CONTROLLER_MANAGER,
     PAUSE_S,
     PAUSE_SETTING,
     SCRIPT,
     SERVER_TURN_S,
+    ControllerHold,
     ControllerPause,
     find_controller_manager,
 )
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
+from quorate.node.distributions.server_settings import ARGUMENTS_SOURCE
+from quorate.node.distributions.server_state import read_server_state
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.ports import EtcdClients, KubeObjectClient
 from quorate.remote.command import Command, Node, build_node
-from quorate.runbooks.undelete import UndeleteStepInput
-from quorate.sandbox.api_server import ENCRYPTION_FLAG
-from quorate.undelete.exact_gates import SUPER_ADMIN_FILE, ControlNode
+from quorate.undelete.exact_gates import ADMIN_BINDING_KEY, SUPER_ADMIN_FILE, ControlNode, offer_admin_binding
 from quorate.undelete.exact_way import get_lease_holder, restart_costs_quorum
-from quorate.undelete.locked_out import ADMIN_BINDING_KEY, offer_admin_binding
+from quorate.undelete.obstacles import Right
 from quorate.undelete.record_keys import DecryptRecord, RecordKeys
-from quorate.undelete.rights import Right
+from quorate.undelete.runbook import UndeleteStepInput
 
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases"
 LEADER_LEASE, CANARY = f"{LEASES}/{CONTROLLER_MANAGER}", "quorate-undelete"

@@ -14,28 +14,26 @@ from activities.undelete.control_plane import (
     require_no_leader,
     wait_for_garbage_collector,
 )
-from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_objects import KeptReadings
-from activities.undelete.deleted_records import DeletedRecords, open_deleted_records
-from activities.undelete.deletion_wait import find_blockers, wait_for_removal
+from activities.undelete.deleted_records import DeletedRecords, open_deleted_records, read_selected_records
 from activities.undelete.former_records import FormerRecords, RecordSources
 from activities.undelete.handover import ObjectHandover
 from activities.undelete.live_objects import LiveClusters, LiveObjects
-from activities.undelete.object_check import ObjectCheck
-from activities.undelete.record_selection import read_selected_records
+from activities.undelete.object_check import ObjectCheck, find_blockers, wait_for_removal
 from activities.undelete.record_write import RecordWrite
+from activities.undelete.undelete_activities import ObjectCreation
+from quorate.common.errors import Failed, NoAnswer, Unreachable
 from quorate.engine.operation import OperationRequest
 from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects
-from quorate.errors import Failed, NoAnswer, Unreachable
-from quorate.node.controllers.controller_pause import PAUSE_S
+from quorate.node.controllers import PAUSE_S
 from quorate.ports import EtcdClient
-from quorate.runbooks.undelete import (
+from quorate.undelete.comparison import is_terminating, select_lasting
+from quorate.undelete.exact_gates import RECORDS_RULE
+from quorate.undelete.runbook import (
     UndeleteStepInput,
     encode_undeleted_objects,
     get_choice,
 )
-from quorate.undelete.comparison import is_terminating, select_lasting
-from quorate.undelete.exact_gates import RECORDS_RULE
 
 ORPHAN_S = 5.0
 RECENT_PAUSE_S = 10.0  # the step `write` stops the controller managers again if the step before is older

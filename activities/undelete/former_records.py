@@ -4,31 +4,75 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cache, cached_property, partial
-from typing import cast
+from pathlib import Path
+from typing import Any, cast
 
 from activities.continuous.change_log import ChangeLog
+from activities.continuous.fold_file import (
+    EncryptedFile,
+    check_fold_room,
+    open_backup_copy,
+    open_database_copy,
+    open_value_cache,
+)
+from activities.continuous.quota_guard import read_guarded_snapshot
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext
-from activities.undelete.snapshot_listing import SnapshotListingClient
-from activities.undelete.state_folds import StateFolds
-from quorate.advice import advise
+from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import Manifest, find_backup
+from quorate.common.advice import advise
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import BadInput, Failed, Unreachable
 from quorate.continuous.changes import Moment
+from quorate.continuous.fold import Fold
+from quorate.continuous.fold_index import KEY_BUCKET, TICK_STEPS
 from quorate.continuous.log_index import LogIndex
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import decode_key
-from quorate.converge import Heartbeat
-from quorate.engine.member_scans import is_scan_unnoticed
+from quorate.engine.gates import is_listing_unnoticed, is_scan_unnoticed
 from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import load_lineages
 from quorate.engine.plan import Gate
-from quorate.errors import BadInput, Failed, Unreachable
+from quorate.etcd.database.records import decode_key_value, decode_record_name
+from quorate.etcd.database.tree_reader import TreeReader
+from quorate.etcd.key_ranges import StoredRecord
 from quorate.etcd.members import EtcdTarget, build_etcd_target
-from quorate.etcd.transactions import StoredRecord
 from quorate.ports import EtcdClient, EtcdClients
 from quorate.remote.command import Ticket
-from quorate.runbooks.undelete import UndeleteStepInput
 from quorate.undelete.exact_gates import SOURCE_RULE, RecordSource, list_ancestor_ids
+from quorate.undelete.runbook import UndeleteStepInput
+
+# Fold former states of a cluster from its backups and its change log.
+
+
+@dataclass
+class StateFolds:
+    """Keeps its copy of the last backup until it is closed, so that further states need no second download."""
+
+    log: ChangeLog
+    directory: Path
+    copies: dict[str, EncryptedFile] = field(default_factory=dict)  # at most one, by the id of its backup
+    files: ExitStack = field(default_factory=ExitStack)
+
+    @contextmanager
+    def open_fold(self, manifest: Manifest, moment: Moment | None, tick: Heartbeat) -> Iterator[Fold]:
+        """Fold a backup, up to a moment if there is one. Only one fold may be open at a time."""
+        log = self.log
+        if manifest.id not in self.copies:
+            self.close()
+            check_fold_room(self.directory, manifest.size_bytes)
+            chunks = read_snapshot(log.store, log.cipher, manifest, log.identities)
+            self.copies[manifest.id] = self.files.enter_context(open_database_copy(chunks, self.directory, tick))
+        reader = log.build_reader(moment, manifest.revision) if moment else lambda: iter(())
+        with open_value_cache(self.directory) as cache:
+            yield Fold(self.copies[manifest.id].read, reader, (moment or manifest).revision, tick, cache)
+
+    def close(self) -> None:
+        self.copies.clear()
+        self.files.close()
+
+
+# Read the records that a cluster had at a revision: from etcd's own history, or else from a backup and the log.
 
 Records = dict[bytes, StoredRecord]
 SYSTEM_NAMESPACE_SUFFIX = b"/namespaces/kube-system"  # every API server has this key below its prefix
@@ -192,3 +236,49 @@ class RecordSources:
 
     def _read_quota_bytes(self, target: EtcdTarget) -> int:
         return self.services.disks.read(target).quota_bytes if self.services.disks else 0
+
+
+# List the keys of a live member from its snapshot, for a plan that may not make the member scan.
+
+
+@dataclass(frozen=True)
+class SnapshotListingClient:
+    """An `EtcdClient` whose long listings come from one snapshot. All other calls go to the member."""
+
+    etcd: EtcdClient
+    files: ExitStack  # it closes the encrypted copy of the snapshot
+    directory: Path
+    tick: Heartbeat
+    read_backups: Callable[[], Iterable[Manifest]] = tuple  # they show which prefixes are too small for a snapshot
+    member: str = "the member"
+    find_quota_bytes: Callable[[], int] = int
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.etcd, name)
+
+    @cached_property
+    def snapshot_copy(self) -> EncryptedFile:
+        self.etcd.linearizable_revision()  # after this the member has every acknowledged write
+        snapshot = read_guarded_snapshot(self.etcd, self.member, self.find_quota_bytes)
+        return self.files.enter_context(open_backup_copy(snapshot, self.directory, self.tick))
+
+    def list_keys(self, prefix: bytes, revision: int = 0) -> Iterator[bytes]:
+        if is_listing_unnoticed(prefix, self.read_backups()):
+            return self.etcd.list_keys(prefix, revision)
+        self._require_revision(revision)  # so that no snapshot is fetched in vain
+        reader, keys = TreeReader(self.snapshot_copy.read), set[bytes]()
+        self._require_revision(revision)  # a compaction may have begun before the snapshot
+        for count, leaf in enumerate(reader.read_leaves(reader.read_buckets()[KEY_BUCKET])):
+            if not count % TICK_STEPS:
+                self.tick(f"{len(keys):,} keys listed")
+            for name, record, _ in leaf:
+                written_at, _, is_tombstone = decode_record_name(name)
+                if not record or 0 < revision < written_at:  # the record of a bump is empty
+                    continue
+                if (key := decode_key_value(record)[0]).startswith(prefix):
+                    (keys.discard if is_tombstone else keys.add)(key)
+        return iter(sorted(keys))
+
+    def _require_revision(self, revision: int) -> None:
+        """Raise Failed if the revision is compacted."""
+        self.etcd.read_records([b"\0"], revision)

@@ -21,12 +21,12 @@ from pathlib import Path
 from pydantic import ConfigDict, with_config
 
 from activities.undelete.former_records import SelectedRecords
+from quorate.common.errors import QuorateError
 from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import get_type_adapter
-from quorate.errors import QuorateError
 from quorate.kubernetes.recreation import Recreation
 from quorate.ports import Cipher
-from quorate.runbooks.undelete import get_choice
+from quorate.undelete.runbook import get_choice
 
 RECIPIENT_FILE = "daemon.recipient"  # the public key of the running daemon
 OBJECTS_FILE = "daemon.{operation}.age"

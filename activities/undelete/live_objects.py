@@ -5,10 +5,10 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 from urllib.parse import quote
 
-from activities.cluster.tunnels import Tunnels, tunnel_to_api_server
-from quorate.advice import advise
+from activities.cluster.queries import Tunnels, tunnel_to_api_server
+from quorate.common.advice import advise
+from quorate.common.errors import Denied, Refusal, Unreachable
 from quorate.engine.undeletion import ObjectName, Omission, UndeleteChoice, Undeletion, Untouched
-from quorate.errors import Denied, Refusal, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.api_health import advise_webhook_removal, find_dead_webhook
 from quorate.kubernetes.kinds import KubeObject
@@ -29,7 +29,7 @@ from quorate.undelete.comparison import (
     name_owners,
     name_volume,
 )
-from quorate.undelete.rights import RBAC_GROUP, Right, list_granted_rights
+from quorate.undelete.obstacles import RBAC_GROUP, Right, list_granted_rights
 
 # In the release in which a kind becomes stable, Kubernetes stores it as beta, and does not serve that version.
 STABLE_VERSIONS = {

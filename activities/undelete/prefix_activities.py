@@ -7,21 +7,27 @@ from activities.cluster.queries import write_absent_records
 from activities.engine.services import Services
 from activities.engine.step_context import Facts, StepContext, define_step
 from activities.undelete.deleted_objects import KeptReadings
-from activities.undelete.former_records import FormerRecords, Records, RecordSources, RecordState, SelectedRecords
+from activities.undelete.former_records import (
+    FormerRecords,
+    Records,
+    RecordSources,
+    RecordState,
+    SelectedRecords,
+    StateFolds,
+)
 from activities.undelete.handover import ObjectHandover
 from activities.undelete.record_write import remove_written_records
-from activities.undelete.state_folds import StateFolds
-from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import BadInput
 from quorate.continuous.bursts import PLAIN_NAME
 from quorate.continuous.object_keys import decode_key
-from quorate.converge import Heartbeat
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Omission, UndeletedObjects, Undeletion, Untouched
-from quorate.errors import BadInput
-from quorate.etcd.transactions import split_into_batches
-from quorate.runbooks.undelete import UndeleteStepInput, encode_undeleted_objects, get_choice, plan_undelete
-from quorate.undelete.targets import select_fitting_keys
+from quorate.etcd.key_ranges import split_into_batches
+from quorate.undelete.runbook import UndeleteStepInput, encode_undeleted_objects, get_choice, plan_undelete
+from quorate.undelete.selection import select_fitting_keys
 
 LEASE_REASON = "it had a lease, and its holder believes that it is gone"
 KEYS_LISTED = 1000  # for each reason

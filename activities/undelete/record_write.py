@@ -9,20 +9,19 @@ from functools import partial
 from activities.cluster.queries import write_absent_records
 from activities.engine.audited import AuditWriter
 from activities.engine.deadlines import start_deadline
-from activities.undelete.creation import ObjectCreation
 from activities.undelete.deleted_records import REGISTRY, DeletedRecords, is_retained
 from activities.undelete.former_records import Records
 from activities.undelete.live_objects import LiveObjects
+from activities.undelete.undelete_activities import ObjectCreation
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Failed, Refusal, Unreachable
 from quorate.continuous.object_keys import parse_object_key
-from quorate.converge import Heartbeat
 from quorate.engine.undeletion import ObjectName, UndeletedObjects, Undeletion
-from quorate.errors import Failed, Refusal, Unreachable
-from quorate.etcd.heartbeats import is_heartbeat_key
-from quorate.etcd.own_keys import UNDO_KEY
-from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
+from quorate.etcd.key_ranges import GuardedWrite, StoredRecord, split_into_batches
+from quorate.etcd.routine_keys import UNDO_KEY, is_heartbeat_key
 from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.written_fields import list_field_managers
+from quorate.kubernetes.manifest_cleanup import list_field_managers
 from quorate.ports import EtcdClient
 from quorate.undelete.comparison import (
     CONTAINER_KINDS,

@@ -11,25 +11,30 @@ from activities.engine.step_context import Facts, StepContext, define_step
 from activities.undelete.control_plane import ControlPlanes
 from activities.undelete.former_records import FormerRecords, Records, RecordSources
 from activities.undelete.live_objects import LiveClusters, LiveObjects
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import BadInput, Failed, Forbidden, Refusal
 from quorate.continuous.object_keys import decode_key, name_key
-from quorate.converge import Heartbeat
 from quorate.engine.operation import OperationRequest
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.engine.reversion import RevertedItems, RevertItem
-from quorate.engine.undeletion import Omission
-from quorate.errors import BadInput, Failed, Forbidden, Refusal
-from quorate.etcd.transactions import GuardedWrite, StoredRecord
+from quorate.engine.undeletion import Omission, RevertedItems, RevertItem
+from quorate.etcd.key_ranges import GuardedWrite, StoredRecord
 from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.object_content import FieldDifference, build_replacement, compare_content
-from quorate.kubernetes.scaled_fields import get_field, is_autoscaler, list_autoscaled_paths
-from quorate.kubernetes.written_fields import list_field_managers
+from quorate.kubernetes.manifest_cleanup import list_field_managers
+from quorate.kubernetes.object_content import (
+    FieldDifference,
+    build_replacement,
+    compare_content,
+    get_field,
+    is_autoscaler,
+    list_autoscaled_paths,
+)
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
 from quorate.remote.sudo_log import require_sudo_consent
-from quorate.runbooks.revert import RevertStepInput, encode_reverted_items, get_reversion
 from quorate.undelete.comparison import name_object
 from quorate.undelete.record_keys import RecordKeys, decode_object
+from quorate.undelete.revert import RevertStepInput, encode_reverted_items, get_reversion
 
 ATTEMPTS = 5  # a controller may write the status in between
 CHANGED_REASON = "it has changed since the plan"

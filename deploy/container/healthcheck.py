@@ -7,7 +7,7 @@ daemon whose cluster or store is down: a restart would not help there.
 
 import sys
 
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from worker.inventory_file import find_inventory_path, load_settings, salvage_settings
 from worker.runtime.daemon_status import is_daemon_ready
 from worker.runtime.health_file import read_daemon_obstacles

@@ -14,7 +14,7 @@ from deploy.demo.workstation import Workstation
 from deploy.lab import apt
 from deploy.lab.chromium import make_chromium
 from deploy.lab.lab import LabSpec, down, load, up, wreck
-from quorate.errors import StillRunning
+from quorate.common.errors import StillRunning
 
 SPEC = LabSpec("prod-eu", members=3, control_plane="none")
 HOME = Path("/tmp/quorate")  # the commands on the pages show this path

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from deploy.lab.s3 import REGION
-from quorate.ssh_signatures import format_fingerprint
+from quorate.common.ssh_signatures import format_fingerprint
 from worker.service.setup.keys import read_signing_key
 
 if TYPE_CHECKING:

@@ -1,1 +1,1 @@
-"""The daemon's rules for accepting requests for operations, and edits of its inventory."""
+"""What the daemon accepts and starts: requests for operations, scheduled runs, and edits of its inventory."""

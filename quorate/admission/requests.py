@@ -8,25 +8,25 @@ something else than the daemon does. References may differ, since another machin
 from collections.abc import Iterable
 from dataclasses import replace
 
-from quorate.advice import advise
 from quorate.backup.request import BackupRequest, build_backup_request
+from quorate.backup_runbooks.prune import PruneRequest, build_prune_request
+from quorate.backup_runbooks.verify import VerifyRequest, build_verify_request
+from quorate.common.advice import advise
+from quorate.common.errors import OtherInventory, Refusal
+from quorate.common.operation_ids import is_operation_id
 from quorate.drill.authorization import build_drill_request
+from quorate.drill.prove import ProveRequest, build_prove_request
+from quorate.drill.runbook import DrillRequest
 from quorate.engine.approval import check_requester_name
 from quorate.engine.approved_plan import ApprovedPlan, NodePlan
 from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority, consent_to_sudo_log
 from quorate.engine.options import RestoreOptions
-from quorate.errors import OtherInventory, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
-from quorate.operation_ids import is_operation_id
 from quorate.remote.command import NO_LOGIN, list_machines
-from quorate.restore.removed_members import RemovedMember, drop_removed_members
-from quorate.runbooks.drill import DrillRequest
-from quorate.runbooks.prove import ProveRequest, build_prove_request
-from quorate.runbooks.prune import PruneRequest, build_prune_request
-from quorate.runbooks.verify import VerifyRequest, build_verify_request
+from quorate.restore.former_members import RemovedMember, drop_removed_members
 
 AnyRequest = OperationRequest | BackupRequest | VerifyRequest | ProveRequest | PruneRequest | DrillRequest
 

@@ -9,16 +9,18 @@ from typing import Annotated, Literal, Self
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_validator
 
-from quorate.advice import advise
-from quorate.audit import canonical_json
 from quorate.backup.marks import UNMARKED, MarkState, find_misdated_marks, is_notable_mark, read_mark_states
-from quorate.errors import Archived, BadInput, Corrupt, Unreachable
-from quorate.etcd.hash_comparison import list_outvoting_differences
-from quorate.etcd.heartbeats import count_heartbeats
+from quorate.common.advice import advise
+from quorate.common.audit import canonical_json
+from quorate.common.errors import Archived, BadInput, Corrupt, Unreachable
+from quorate.common.released_strings import has_acceptance
+from quorate.common.times import format_compact_time, format_utc_minute
+from quorate.etcd.consistency_checks import list_outvoting_differences
+from quorate.etcd.database.bbolt import get_key_prefix
+from quorate.etcd.routine_keys import OWN_PREFIX, count_heartbeats
+from quorate.kubernetes.kinds import REGISTRY_PREFIX
 from quorate.ports import ObjectStore, StoredObject
-from quorate.runbook_table import get_operation_abilities
-from quorate.text.released_strings import has_acceptance
-from quorate.text.times import format_compact_time, format_utc_minute
+from quorate.runbooks.table import get_operation_abilities
 
 SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE, MANIFEST_FILE = "snapshot.db.zst", "snapshot.db.zst.age", "manifest.json"
 BUNDLE_FILE = re.compile(r"^bundle(-\d+)?\.tar\.zst(\.age)?$")
@@ -102,7 +104,7 @@ class Encryption(StoredModel):
 
 
 class ManifestContent(StoredModel):
-    """The content digest (`quorate.database.content_digest`), and the number of records by prefix of their keys."""
+    """The content digest (`quorate.etcd.database.bbolt`), and the number of records by prefix of their keys."""
 
     digest: Sha256Hex
     records: NonNegativeCount
@@ -604,3 +606,16 @@ def find_backup(
             next=advise("snapshots ls", cluster),
         )
     return found
+
+
+# The names of keys that a manifest may show. Everybody who can read the store can read it.
+
+PUBLIC_ROOTS = (REGISTRY_PREFIX, "/kubernetes.io/", OWN_PREFIX)
+
+
+def get_public_prefix(prefix: str) -> str:
+    """Return what the manifest of an encrypted backup may show of a prefix.
+
+    Kubernetes has the kind in the second directory. Another client may have a name or a token there.
+    """
+    return prefix if prefix.startswith(PUBLIC_ROOTS) else get_key_prefix(prefix) or prefix

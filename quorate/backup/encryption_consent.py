@@ -2,14 +2,14 @@
 
 from collections.abc import Sequence
 
-from quorate.advice import Advice, advise
 from quorate.backup.catalogue import NO_CONSENT_CHECK, Manifest
-from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.request import BackupRequest
+from quorate.backup.signatures import find_signature_problem
 from quorate.backup.signers import TrustedSigners
-from quorate.errors import Refusal
+from quorate.common.actor_names import is_automatic, is_remedy
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import Refusal
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
-from quorate.text.actor_names import is_automatic, is_remedy
 
 UNENCRYPTED_LINE = f"unencrypted: {UNENCRYPTED_BACKUP_CONSENT}"
 ENCRYPTION_CHOICES = f"add one of these lines to `backup`: `recipients: [PUBLIC_KEY]`, or `{UNENCRYPTED_LINE}`"

@@ -2,7 +2,7 @@
 
 A manifest is never rewritten, so later facts are stored in files `marks/TIME-KIND`. The names contain the state, so
 that one listing of a store shows it for every snapshot. The content of a mark says who set it and why, and
-is signed; `mark_signatures.py` decides where the signature matters.
+is signed; `signatures.py` decides where the signature matters.
 """
 
 import re
@@ -11,11 +11,11 @@ from dataclasses import dataclass, replace
 from datetime import MAXYEAR, datetime, timedelta
 from enum import StrEnum
 
-from quorate.audit import canonical_json
 from quorate.backup.signers import sign_line
-from quorate.errors import AlreadyThere
+from quorate.common.audit import canonical_json
+from quorate.common.errors import AlreadyThere
+from quorate.common.times import format_compact_time, format_iso_time
 from quorate.ports import KeySigner, ObjectStore
-from quorate.text.times import format_compact_time, format_iso_time
 
 FIRST_YEAR = 1970  # no clock shows an earlier one, and a year below 1000 is not written with four digits
 MARK_FORMAT = "quorate/mark/v1"

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-from quorate.errors import NoAnswer, Refusal
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.membership import is_corrupt
 

@@ -2,19 +2,56 @@
 
 from dataclasses import dataclass, field, replace
 
-from quorate.backup.pod_sources import PodSource, list_pod_sources
-from quorate.etcd.hash_comparison import get_scan_limit_bytes
+from quorate.etcd.consistency_checks import get_scan_limit_bytes
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT, Lock
-from quorate.inventory.distribution_files import locate_files
+from quorate.inventory.distributions import locate_files
+from quorate.inventory.machines import ApiServer, Member
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
 from quorate.inventory.writer import dump_inventory
-from quorate.node.facts.etcd_config import build_config_probe
+from quorate.node.facts.etcd_settings import build_config_probe
 from quorate.node.facts.probe import Probe
-from quorate.node.facts.processes import KUBELET_UNIT
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Node, build_node, list_member_nodes
+
+# The static pods whose images supply the programs of `programs.py`.
+# The request of a backup names them. They have their own file, so that a command sends it without the catalogue.
+
+
+@dataclass(frozen=True, slots=True)
+class PodSource:
+    """A static pod on a node. `role` is ETCD_PROGRAM or API_SERVER_PROGRAM."""
+
+    node: Node
+    manifest: str
+    role: str
+
+    @property
+    def probe(self) -> Probe:
+        """The probe for the pod's image. A node reports images and architecture only together with free space."""
+        return Probe(pods=(self.manifest,), spaces=("/",))
+
+    def supplies(self, kind: str) -> bool:
+        return (self.role == API_SERVER_PROGRAM) == (kind == API_SERVER_PROGRAM)
+
+
+def list_pod_sources(name: str, cluster: Cluster) -> tuple[PodSource, ...]:
+    """List the static pods of etcd and of API servers, on all machines of the cluster."""
+    roles = [(cluster.etcd.manifest, ETCD_PROGRAM), *((each.manifest, each.role) for each in cluster.control_plane)]
+    pods: list[tuple[Member | ApiServer, str | None, str]] = [
+        *((member, manifest, role) for member in cluster.members for manifest, role in roles),
+        *((each, each.manifest, each.role) for each in cluster.api_servers),
+    ]
+    return tuple(
+        PodSource(build_node(name, cluster, machine), manifest, role)
+        for machine, manifest, role in pods
+        if manifest and role in {ETCD_PROGRAM, API_SERVER_PROGRAM}
+    )
+
+
+# The input of a backup.
 
 FIRST_STORE = "the first store"  # in a request of a version that did not name it
 NO_RECIPIENTS = (

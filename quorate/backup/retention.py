@@ -6,14 +6,15 @@ two backups counts only as a usual interval, because all clocks may have jumped 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from heapq import nlargest
 from itertools import groupby, pairwise, takewhile
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
+from quorate.backup.marks import UNMARKED, MarkKind, list_mark_names
+from quorate.common.times import format_utc_minute
 from quorate.inventory.backup_policy import Retention
-from quorate.text.times import format_utc_minute
 
 PERIOD_FORMATS: Mapping[str, str] = {  # ISO weeks, so that no week is split at the new year
     "hourly": "%Y-%m-%d %H",
@@ -240,3 +241,24 @@ def sum_pauses(counting: list[Manifest]) -> list[float]:
         usual_s = longest_s[-1] if len(longest_s) > PAUSES_MAX else usual_s
         sums_s.append(sum(each - usual_s for each in longest_s))
     return sums_s
+
+
+# Retention in which no unsigned mark makes a backup removable.
+# An added proof would release the backup that was really proved, and an old version has signed no proof. So the rules
+# run once with all proofs and once with the signed ones, and either run keeps a backup.
+
+
+def decide_signed_retention(
+    index: BackupIndex, policy: Retention | None, around: RetentionContext
+) -> tuple[RetentionDecision, ...]:
+    """Decide on every backup, the newest first."""
+    claimed = {each.directory: each.at for each in list_mark_names(index.unsigned) if each.kind is MarkKind.RESTORED}
+    believed = {home: replace(index.marks.get(home, UNMARKED), restored=at) for home, at in claimed.items()}
+    rows = decide_retention(replace(index, marks={**index.marks, **believed}), policy, around)
+    if not claimed:
+        return rows
+    kept = {row.manifest.id: row.stays for row in decide_retention(index, policy, around)}
+    return tuple(
+        replace(row, stays=row.stays or tuple(f"{why}, by signed records" for why in kept[row.manifest.id]))
+        for row in rows
+    )

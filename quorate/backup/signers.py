@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass, replace
 
-from quorate.errors import NotApproved
+from quorate.common.errors import NotApproved
+from quorate.common.ssh_signatures import format_fingerprint, parse_signature
 from quorate.ports import KeySigner, SignatureVerifier
-from quorate.ssh_signatures import format_fingerprint, parse_signature
 
 
 @dataclass(frozen=True, slots=True)

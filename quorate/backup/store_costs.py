@@ -7,7 +7,7 @@ import math
 from collections.abc import Iterable
 from dataclasses import astuple, dataclass, replace
 
-from quorate.text.quantities import format_size
+from quorate.common.quantities import format_size
 
 HOURS = 30 * 24
 PART_BYTES = 5 << 20

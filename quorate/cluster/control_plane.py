@@ -1,24 +1,27 @@
-"""The control plane around a cluster's members: kubelets, manifests of static pods, API servers on other machines.
-
-A kubelet runs every file in its directory whose name does not begin with a dot, whatever its extension. So a copy of
-a manifest starts as soon as the original is moved away.
-
-API servers on machines without a member are ordinary clients to etcd; the inventory knows only their URLs. They are
-blocked from the fence until etcd is verified, but not stopped, since the inventory has no access to their machines.
-They read the restored data because the raised revision ends their watches.
-"""
+"""What runs etcd and the control plane of a cluster: units, kubelets, static pods and API servers."""
 
 import shlex
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
-from quorate.advice import Advice
 from quorate.cluster.state import ClusterState
+from quorate.common.advice import Advice
+from quorate.common.errors import Refusal
 from quorate.inventory.models import Cluster
-from quorate.node.facts.probe import NodeState
-from quorate.node.facts.processes import KUBELET_UNIT, PodManifest
-from quorate.node.supervision.supervised_processes import get_process
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.facts.processes import KUBELET_UNIT, NEEDS_PAGE, PodManifest
+from quorate.node.supervision.supervised_processes import get_etcd_process, get_process
 from quorate.remote.command import format_root_shell
+
+# The control plane around a cluster's members: kubelets, manifests of static pods, API servers on other machines.
+#
+# A kubelet runs every file in its directory whose name does not begin with a dot, whatever its extension. So a copy
+# of
+# a manifest starts as soon as the original is moved away.
+#
+# API servers on machines without a member are ordinary clients to etcd; the inventory knows only their URLs. They are
+# blocked from the fence until etcd is verified, but not stopped, since the inventory has no access to their machines.
+# They read the restored data because the raised revision ends their watches.
 
 
 def is_kubelet_starting(seen: ClusterState) -> bool:
@@ -93,4 +96,29 @@ def list_external_api_followups(settings: Cluster) -> Iterator[str]:
             f"the API servers at {', '.join(urls)} run on no node of this cluster, so they were blocked, not "
             "stopped. Restart kube-apiserver on each of their machines, then kube-controller-manager, "
             "kube-scheduler and every kubelet: their caches are from before the restore"
+        )
+
+
+# Check that Quorate can stop and start a member's etcd: it has to be a process of its unit, or a static pod.
+
+
+def explain_unsupervised(settings: Cluster, member: str, node: NodeState) -> str:
+    """Say why the unit of a member does not control its etcd; "" if it does."""
+    unit = node.units.get(settings.etcd.process, UnitState(settings.etcd.process))
+    if runtime := node.runtimes.get(unit.unit):
+        return f"{unit.unit} starts etcd in a container of {runtime}"
+    if unit.pid and member in node.unsupervised:
+        return f"etcd runs outside {unit.unit}, as it does in a container"
+    if get_etcd_process(settings).is_run_by_kubelet and (unit.load, unit.state) == ("loaded", "unknown"):
+        return f"the pod of {unit.unit} cannot be found among the processes of the node"
+    return ""
+
+
+def require_supervised(settings: Cluster, member: str, node: NodeState) -> None:
+    """Raise Refusal if the unit of a member does not control its etcd."""
+    if reason := explain_unsupervised(settings, member, node):
+        raise Refusal(
+            f"{member}: {reason}. Quorate can stop and start etcd only as a process of a system unit or as a "
+            "static pod; nothing was changed",
+            next=NEEDS_PAGE,
         )

@@ -11,12 +11,11 @@ from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from quorate.backup.catalogue import Setback, age
-from quorate.cluster.answers import get_answer
 from quorate.cluster.records import ClusterRecords, is_far_ahead
-from quorate.cluster.state import ClusterState
+from quorate.cluster.state import ClusterState, get_answer
 from quorate.continuous.follower_state import LogHead
 from quorate.continuous.log_records import get_chain_cluster_id
-from quorate.database.wal import LogPosition
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import compute_quorum
 
 

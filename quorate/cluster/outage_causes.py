@@ -8,24 +8,23 @@ checked against the node's own clock, as etcd does.
 """
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
-from quorate.advice import Advice, advise
-from quorate.cluster.connectivity import DIAL_ANSWERS, get_connection_results, list_member_ports
 from quorate.cluster.control_plane import find_stopped_kubelets
 from quorate.cluster.state import ClusterState
-from quorate.errors import NoAnswer
-from quorate.etcd.space_usage import choose_larger_quota
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import NoAnswer
+from quorate.etcd.defragmentation import choose_larger_quota
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts import effective_flags
 from quorate.node.facts.certificates import Certificate, list_in_use, normalize_address
+from quorate.node.facts.etcd_settings import is_self_signed_file
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
-from quorate.node.facts.tls_files import is_self_signed_file
 from quorate.node.firewall.block_removed import (
     BLOCK_RULES_FILE,
     BlockedAddresses,
@@ -39,6 +38,77 @@ from quorate.node.supervision.supervised_processes import SupervisedProcess, get
 from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.remote.command import Command, format_root_shell, quote_script
 from quorate.remote.disk_sync import format_durable
+
+# Connections between the nodes of a cluster: which ones to test, and what the results mean.
+
+DIAL_ANSWERS = {
+    "refused": "is refused",
+    "silent": "gets no answer",
+    "unreachable": "has no route to it",
+    "untried": "cannot test the connection",
+}
+
+
+def needs_connection_tests(seen: ClusterState) -> bool:
+    """Tell whether to test connections.
+
+    Each test leaves a line in a member's log, so none is made while reads work.
+    """
+    return bool(seen.reachable) and (not seen.has_quorum or seen.hides_majority)
+
+
+def list_member_ports(member: Member) -> tuple[tuple[str, int], ...]:
+    """List the addresses of a member that the others connect to, peer URLs first."""
+    parts = [urlsplit(url) for url in (*member.peer_urls, *member.remote_client_urls)]
+    return tuple(dict.fromkeys((each.hostname or "", each.port or 0) for each in parts))
+
+
+def list_dial_targets(settings: Cluster, dialler: Member) -> tuple[str, ...]:
+    """List every address of all other members."""
+    others = [member for member in settings.members if member.name != dialler.name]
+    return tuple(f"{host}:{port}" for member in others for host, port in list_member_ports(member))
+
+
+def find_silent_targets(members: Iterable[Member], dials: Mapping[str, object]) -> dict[str, tuple[str, ...]]:
+    """Return by node the addresses of these members from which it got no answer."""
+    targets = [f"{host}:{port}" for member in members for host, port in list_member_ports(member)]
+    by_node = {
+        name: tuple(each for each in targets if found.get(each) == "silent")
+        for name, found in dials.items()
+        if isinstance(found, dict)
+    }
+    return {name: silent for name, silent in by_node.items() if silent}
+
+
+def find_refusing_listeners(
+    seen: ClusterState, members: Iterable[Member], dials: Mapping[str, object]
+) -> dict[str, dict[str, int]]:
+    """Return by member the addresses, with their ports, on which it listened and another node was refused."""
+    results = (pair for found in dials.values() if isinstance(found, dict) for pair in found.items())
+    refused = {target for target, how in results if how == "refused"}
+    by_member = {
+        member.name: {
+            f"{host}:{port}": port
+            for host, port in list_member_ports(member)
+            if f"{host}:{port}" in refused and port in seen.reachable[member.name].listening
+        }
+        for member in members
+    }
+    return {name: targets for name, targets in by_member.items() if targets}
+
+
+def get_connection_results(seen: ClusterState, member: Member) -> dict[str, dict[str, str]]:
+    """Return what each other node found at this member's addresses, by `host:port`."""
+    mine = {f"{host}:{port}" for host, port in list_member_ports(member)}
+    return {
+        name: {target: how for target, how in found.items() if target in mine}
+        for name, found in sorted((seen.outage.dials or {}).items())
+        if isinstance(found, dict)
+        if name != member.name
+    }
+
+
+# Find removable causes of an outage.
 
 DISK_BYTES_MIN = 64 * 1024 * 1024  # etcd preallocates its log in files of 64 MB and does not start without the space
 UNDEFINED_FLAG_ERROR = r"flag provided but not defined: -+([\w-]+)"
@@ -343,7 +413,7 @@ CAUSE_RULES: tuple[Callable[[SuspectMember], Iterator[OutageCause]], ...] = (
 def find_outage_causes(settings: Cluster, seen: ClusterState, name: str = "CLUSTER") -> tuple[OutageCause, ...]:
     """Find all causes, an alarm of the whole cluster first. `name` is the cluster's name in the remedies.
 
-    A node whose disk is not mounted has only that cause (`missing_mounts.py`): its owner and its space say nothing.
+    A node whose disk is not mounted has only that cause (`lost_data.py`): its owner and its space say nothing.
     """
     suspects = [
         SuspectMember(settings, member, node, seen, name)

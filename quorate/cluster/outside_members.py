@@ -1,8 +1,4 @@
-"""Members that some list names and the inventory lacks. A restore does not stop them, so they must not run.
-
-The inventory may be older than the cluster, and so may each other list. Therefore every list counts: those of the
-source, of the newest backup, of the members that answer, and of the databases on the nodes.
-"""
+"""Members that a restore does not stop: those that the inventory lacks, and those that it has left out."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -11,10 +7,17 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
+from quorate.etcd.membership import find_member_row
 from quorate.inventory.machines import Member
+from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
+from quorate.runbooks.table import RUNBOOKS
+
+# Members that some list names and the inventory lacks. A restore does not stop them, so they must not run.
+# The inventory may be older than the cluster, and so may each other list. Therefore every list counts: those of the
+# source, of the newest backup, of the members that answer, and of the databases on the nodes.
 
 PLAIN_HOST = re.compile(r"[\w.:-]+", re.ASCII)  # a list may come from any file
 
@@ -171,3 +174,47 @@ def describe_opened_ports(node: str, dials: Mapping[str, str]) -> str:
         f"will not start a second cluster: since the plan was made, a member at {opened} has begun to accept "
         f"connections from {node}, and the restore does not stop it"
     )
+
+
+# Members that a restore has left out, read from operation records, until they rejoin.
+
+MEMBERSHIP_OPERATIONS = tuple(f"{each.name}-" for each in RUNBOOKS if each.rebuilds_members)  # prefixes of ids
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOutMember:
+    """The restore that left a member out, and the cluster id that the member still has; "" if it is unknown."""
+
+    operation: str
+    cluster_id: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class MembershipChange:
+    """How one operation changed the membership."""
+
+    operation: str
+    members: tuple[str, ...]  # restored or brought in again
+    left_out: tuple[str, ...] = ()
+    cluster_id: str = ""  # before the operation
+
+
+def find_left_out_members(changes: Iterable[MembershipChange]) -> dict[str, LeftOutMember]:
+    """Apply the changes, the oldest first, and return the members still left out."""
+    found: dict[str, LeftOutMember] = {}
+    for change in changes:
+        found |= {name: LeftOutMember(change.operation, change.cluster_id) for name in change.left_out}
+        found = {name: each for name, each in found.items() if name not in change.members}
+    return found
+
+
+def drop_returned_members(
+    known: Mapping[str, LeftOutMember], settings: Cluster, heard: Mapping[str, EtcdStatus | NoAnswer]
+) -> dict[str, LeftOutMember]:
+    """Drop members that the restored cluster lists: a person has added them by hand."""
+    staying = (each for name, each in heard.items() if isinstance(each, EtcdStatus) and name not in known)
+    rows = tuple(row for each in staying for row in each.members)
+    members = {member.name: member for member in settings.members if member.name in known}
+    return {
+        name: known[name] for name, member in members.items() if find_member_row(rows, name, member.peer_urls) is None
+    }

@@ -6,7 +6,7 @@ is off, so a person has to vouch for it.
 
 from collections.abc import Iterator
 
-from quorate.cluster.connectivity import get_connection_results
+from quorate.cluster.outage_causes import get_connection_results
 from quorate.cluster.state import ClusterState
 from quorate.inventory.models import Cluster
 

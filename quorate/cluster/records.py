@@ -14,10 +14,10 @@ from functools import cached_property
 
 from quorate.backup.catalogue import Manifest, Setback, age
 from quorate.cluster.state import Lineage, NotedSetback
+from quorate.common.operation_ids import parse_operation_time
 from quorate.continuous.follower_state import ChainEnd, LogHead
 from quorate.continuous.log_index import BACKUP_TIME_ERROR_S
 from quorate.continuous.log_records import get_chain_cluster_id
-from quorate.operation_ids import parse_operation_time
 
 # A member that was in the cluster lately never lags by both of these.
 REVISION_FACTOR, REVISION_LAG = 2, 100

@@ -2,25 +2,65 @@
 
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from enum import Enum
+from typing import Final, Literal
 
 from quorate.backup.catalogue import Manifest, Setback, prefer_own_backups
+from quorate.backup.signatures import UntrustedBackup, list_untrusted_backups
 from quorate.backup.snapshot_file import FoundSnapshot
-from quorate.backup.undelivered import StoreGap
-from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
-from quorate.cluster.answers import NOT_ASKED, Answer, NotAsked, Passed, get_answer, get_failure
+from quorate.backup.store_listing import StoreGap
 from quorate.cluster.outside_members import OutsideSurvey
+from quorate.common.errors import NoAnswer
 from quorate.continuous.changes import Moment
 from quorate.continuous.follower_state import FollowerState, LogHead
 from quorate.continuous.moment_survey import MomentSurvey
-from quorate.database.wal import LogPosition
-from quorate.distributions.start_checks import StartFindings
-from quorate.errors import NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.latencies import NODE_RECORDS, ClusterVitals, DatabaseFigures
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.etcd.revision_clock import RevisionSample
+from quorate.node.distributions.start_checks import StartFindings
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.probe import NodeState
+
+# The three results of a question in a survey: an answer, `NoAnswer` with the reason, or `NOT_ASKED`.
+
+
+class NotAsked(Enum):
+    """The survey had no reason to ask. That says nothing about the cluster."""
+
+    NOT_ASKED = "not asked"
+
+    def __bool__(self) -> Literal[False]:
+        return False
+
+
+class Passed(Enum):
+    """The answer of a check that found no problem."""
+
+    PASSED = "passed"
+
+
+NOT_ASKED: Final = NotAsked.NOT_ASKED
+PASSED: Final = Passed.PASSED
+type Answer[T] = T | NoAnswer | NotAsked
+
+
+def get_answer[T, D](answer: Answer[T], default: D) -> T | D:
+    """Return the answer, or the default if the question failed or was not asked."""
+    return default if isinstance(answer, NoAnswer | NotAsked) else answer
+
+
+def get_failure(answer: Answer[object]) -> str:
+    """Return why the question failed; "" if it was answered or not asked."""
+    return answer.reason if isinstance(answer, NoAnswer) else ""
+
+
+def build_check_result(problem: str) -> Passed | NoAnswer:
+    return NoAnswer(problem) if problem else PASSED
+
+
+# The observed state of a cluster, with all its nodes and members at one moment.
 
 
 @dataclass(frozen=True, slots=True)

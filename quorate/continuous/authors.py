@@ -12,19 +12,18 @@ from typing import Any
 
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.object_keys import ObjectKey
-from quorate.kubernetes.kinds import KubeObject, get_controller, get_labels
-from quorate.kubernetes.object_content import read_content
-from quorate.kubernetes.scaled_fields import (
+from quorate.kubernetes.kinds import RESOURCE_NAMES, KubeObject, get_controller, get_labels
+from quorate.kubernetes.manifest_cleanup import QUORATE_MANAGERS, USER_MANAGERS, list_field_managers
+from quorate.kubernetes.object_content import (
     REPLICAS,
     SYSTEM_MANAGERS,
     get_field,
     is_autoscaler,
     list_autoscaled_paths,
+    read_content,
     replace_field,
 )
-from quorate.kubernetes.storage_names import RESOURCE_NAMES
 from quorate.kubernetes.stored_objects import list_images
-from quorate.kubernetes.written_fields import QUORATE_MANAGERS, USER_MANAGERS, list_field_managers
 
 MANAGER_LATE_S = 5.0  # a field manager whose time is so much older than a put has not made that put
 AUTOMATIC_LABEL = "kube-aggregator.kubernetes.io/automanaged"

@@ -14,8 +14,7 @@ from quorate.continuous.bursts import BURST_GAP_S, Burst, BurstAction, BurstPlac
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.object_keys import ObjectKey, decode_key, parse_object_key
 from quorate.continuous.versions import RecordTracker, Version, VersionAction, find_version
-from quorate.etcd.heartbeats import is_heartbeat_key
-from quorate.etcd.own_keys import OWN_PREFIX, UNDO_KEY
+from quorate.etcd.routine_keys import OWN_PREFIX, UNDO_KEY, is_heartbeat_key
 from quorate.kubernetes.admission_fence import BINDING_KEY, POLICY_KEY
 from quorate.kubernetes.kinds import KubeObject, get_labels
 from quorate.kubernetes.stored_objects import decode_stored_object

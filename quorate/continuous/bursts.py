@@ -2,20 +2,21 @@
 
 import re
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum
 from itertools import islice
 
-from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.quantities import format_count, format_seconds
 from quorate.continuous.authors import AuthorKind
 from quorate.continuous.changes import Transaction
-from quorate.continuous.object_keys import decode_key, name_key, parse_object_key
+from quorate.continuous.object_keys import NAMESPACES, decode_key, format_object_key, name_key, parse_object_key
 from quorate.continuous.versions import Version, VersionAction
-from quorate.database.content_digest import OTHER_PREFIXES, get_key_prefix
+from quorate.etcd.database.bbolt import OTHER_PREFIXES, get_key_prefix
 from quorate.etcd.key_ranges import find_common_prefix
-from quorate.etcd.own_keys import OWN_PREFIX
-from quorate.kubernetes.storage_names import REGISTRY_PREFIX, rank_kind
+from quorate.etcd.routine_keys import OWN_PREFIX
+from quorate.kubernetes.kinds import REGISTRY_PREFIX, rank_kind
 
 BURST_GAP_S = 10.0  # a longer pause ends a burst
 NAMES_MAX, ADVISED_NAMES_MAX = 5, 500
@@ -151,3 +152,144 @@ def find_plain_prefix(keys: Collection[bytes]) -> str:
 def find_reserved_prefix(prefix: str) -> str:
     """Return the prefix of another program that overlaps this one; "" if none does."""
     return next((each for each in RESERVED_PREFIXES if each.startswith(prefix) or prefix.startswith(each)), "")
+
+
+# An action: what one author did in a burst without a pause. `quorate changes` lists actions.
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    """A deletion, or a burst that only controllers have written, is one action without `writes`."""
+
+    burst: Burst
+    author: AuthorKind
+    writes: tuple[Version, ...] = ()
+
+    @property
+    def edits(self) -> list[Version]:
+        """The first changes of what existed before the action."""
+        created = {each.key for each in self.creations}
+        return [each for each in self.writes if each.action is VersionAction.CHANGED and each.key not in created]
+
+    @property
+    def creations(self) -> list[Version]:
+        return [each for each in self.writes if each.action is VersionAction.CREATED]
+
+    @property
+    def id(self) -> int:
+        """The revision of the first change that an undelete or a revert takes back."""
+        return next((each.revision for each in self.edits or self.writes), self.burst.first_revision)
+
+    @property
+    def at(self) -> float:
+        return self.writes[0].at if self.writes else self.burst.began_at
+
+    @property
+    def managers(self) -> list[str]:
+        return list(dict.fromkeys(each.author.manager for each in self.writes if each.author.manager))
+
+    def advise_undoing(self, cluster: str) -> Advice:
+        if self.burst.is_deletion:
+            return self.burst.advise_undoing(cluster)
+        can_revert = self.edits and self.burst.advise_undoing(cluster)
+        return advise("revert", cluster, "--change", str(self.id)) if can_revert else NO_ADVICE
+
+
+def list_actions(burst: Burst) -> Iterator[Action]:
+    """Split a burst. Controllers may keep it open for hours, so it can have many actions."""
+    run = list[Version]()
+    for each in burst.writes.values():
+        if run and (each.author.kind is not run[-1].author.kind or each.at - run[-1].at > BURST_GAP_S):
+            yield Action(burst, run[-1].author.kind, tuple(run))
+            run = []
+        run.append(each)
+    yield Action(burst, run[-1].author.kind if run else burst.author, tuple(run))
+
+
+# A burst of changes in words. It has names of keys, and never a value.
+
+GROUPS_SHOWN = 6
+NAMES_SHOWN, ACTION_NAMES_SHOWN, WRITTEN_NAMES_SHOWN = 3, 4, 20
+
+
+def describe_burst(burst: Burst) -> str:
+    """`deleted namespace shop: 143 objects in 6 s`, `wrote 3 keys under /app/`."""
+    place, duration_s = burst.place, burst.ended_at - burst.began_at
+    amount = format_count(burst.total, "object" if place.prefix is None else "key")
+    span = f" in {format_seconds(duration_s)}" if duration_s >= 1 else ""
+    if place.action is BurstAction.NAMESPACE_DELETED:
+        verb = "deleted" if burst.is_finished else "began to delete"
+        return f"{verb} namespace {place.namespace}: {amount}{span}"
+    verb = "wrote" if place.action is BurstAction.WRITTEN else "deleted"
+    if place.is_bulk:
+        return f"{verb} {amount} {describe_bulk_place(burst)}{span or ' at once'}"
+    if place.prefix is None and burst.namespaces - {place.namespace, ""}:
+        return f"{verb} {burst.names[0]} and what followed: {amount}{span}"
+    if place.prefix is None:
+        return (
+            f"{verb} {amount} {f'of namespace {place.namespace}' if place.namespace else 'without a namespace'}{span}"
+        )
+    return f"{verb} {amount} {f'under {place.prefix}' if place.prefix else 'without a prefix'}{span}"
+
+
+def describe_bulk_place(burst: Burst) -> str:
+    """Name the directory that has all keys of one large transaction, or else the beginning that they share."""
+    shared = decode_key(find_common_prefix(burst.keys, b""))
+    prefix = shared[: shared.rfind("/", 1) + 1] or shared
+    return f"under {prefix}" if prefix.strip("/") else "without a common prefix"
+
+
+def describe_keys(burst: Burst) -> str:
+    """Name a few keys, and count many by their resource or prefix."""
+    if burst.total <= (NAMES_SHOWN if burst.is_deletion else WRITTEN_NAMES_SHOWN):
+        return ", ".join(name_key(key, burst.place.namespace) for key in burst.keys)
+    counts = burst.list_counts()
+    rest = sum(count for _, count in counts[GROUPS_SHOWN:])
+    shown = (f"{group or 'no prefix'} ({count})" for group, count in counts[:GROUPS_SHOWN])
+    return ", ".join(shown) + (f", and {rest} more" if rest else "")
+
+
+def describe_deletion(burst: Burst) -> str:
+    """`deleted deployments/web, secrets/db and 3 more`, `deleted namespace shop, with 36 objects`."""
+    if burst.place.action is BurstAction.NAMESPACE_DELETED:
+        verb = "deleted" if burst.is_finished else "began to delete"
+        return f"{verb} namespace {burst.place.namespace}, with {format_count(burst.total, 'object')}"
+    if burst.place.is_bulk:
+        return describe_burst(burst)
+    first = [key for key in burst.targets if key not in burst.routine] or list(burst.targets or burst.keys)
+    return f"deleted {list_first_names((name_key(key, burst.place.namespace) for key in first), burst.total)}"
+
+
+def describe_earlier_targets(burst: Burst) -> Iterator[str]:
+    """Name what was deleted shortly before its namespace. That may have been another action, and on purpose."""
+    namespace = burst.place.namespace
+    marked = burst.targets.get(format_object_key(NAMESPACES, "", namespace), 0) if burst.is_exact else 0
+    if names := [name_key(key, namespace) for key, revision in burst.targets.items() if revision < marked]:
+        yield (
+            f"What was deleted shortly before the namespace comes back too: {list_first_names(names, len(names))}. "
+            f"To leave that out, choose the state with --revision {marked - 1}."
+        )
+
+
+def describe_action(action: Action) -> list[str]:
+    """Describe an action in one line for each verb."""
+    burst, namespace = action.burst, action.burst.place.namespace
+    if burst.is_deletion:
+        return [describe_deletion(burst)]
+    if not action.writes:
+        return [f"wrote {list_first_names((name_key(key, namespace) for key in burst.keys), burst.total)}"]
+    parts = {"changed": action.edits, "created": action.creations}
+    return [
+        f"{verb} {list_first_names((name_version(each, namespace) for each in writes), len(writes))}"
+        for verb, writes in parts.items()
+        if writes
+    ]
+
+
+def name_version(version: Version, namespace: str) -> str:
+    return name_key(version.key, namespace) + (f" ({', '.join(version.fields)})" if version.fields else "")
+
+
+def list_first_names(names: Iterable[str], count: int) -> str:
+    shown = list(islice(names, ACTION_NAMES_SHOWN))
+    return ", ".join(shown) + (f" and {count - len(shown)} more" if count > len(shown) else "")

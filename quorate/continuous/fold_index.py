@@ -4,20 +4,23 @@ The index keeps only the newest values of the log, up to a limit. So its memory 
 their size.
 """
 
+import marshal
 import struct
+import zlib
+from collections import defaultdict
 from collections.abc import Callable, Iterator
-from hashlib import sha256
+from hashlib import blake2b, sha256
+from itertools import compress
 
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import BadInput, Corrupt
 from quorate.continuous.changes import Change, Transaction, TransactionReader
-from quorate.continuous.key_table import KeyTable
-from quorate.continuous.lease_times import SHORTEST_S
-from quorate.converge import Heartbeat
-from quorate.database.last_revision import ReadAt
-from quorate.database.page_reader import COMPACTION_KEYS
-from quorate.database.records import UINT64_MASK, decode_key_value, decode_record_name
-from quorate.database.tree_reader import Element, TreeReader
-from quorate.errors import BadInput, Corrupt
-from quorate.text.control_characters import show_on_one_line
+from quorate.continuous.leases import SHORTEST_S
+from quorate.etcd.database.last_revision import ReadAt
+from quorate.etcd.database.page_reader import COMPACTION_KEYS
+from quorate.etcd.database.records import UINT64_MASK, decode_key_value, decode_record_name
+from quorate.etcd.database.tree_reader import Element, TreeReader
 
 KEY_BUCKET, META_BUCKET, LEASE_BUCKET = b"key", b"meta", b"lease"
 TICK_STEPS = 256  # leaves or transactions between two heartbeats
@@ -209,3 +212,83 @@ def format_key(key: bytes) -> str:
     """Format the name of a key for a message, on one line."""
     text = show_on_one_line(key[:SHOWN_KEY_BYTES].decode(errors="backslashreplace"))
     return f"{text}…" if len(key) > SHOWN_KEY_BYTES else text
+
+
+# The live keys of a database, each with an entry, in little memory.
+#
+# A dictionary takes 330 bytes for a key of Kubernetes, which is too much for millions of them. Here the keys and
+# their
+# entries are compressed, and a key is found by its digest.
+
+BLOCK_ROWS = 1024
+DIGEST_BYTES, SHELF_BYTES = 14, 2  # the first bytes of a digest choose the shelf, and the others are in the slot
+SLOT = struct.Struct(">12sQQQ")  # the rest of the digest, the create revision, the version, and the row
+
+KeyRow = tuple[bytes, bytes]  # a key and its entry
+
+
+class KeyRows:
+    """Rows in the order in which they were added. They can only be read in that order."""
+
+    def __init__(self) -> None:
+        self._blocks: list[bytes] = []
+        self._open: list[KeyRow] = []
+        self._is_live = bytearray()
+
+    def __len__(self) -> int:
+        return self._is_live.count(1)
+
+    def __iter__(self) -> Iterator[KeyRow]:
+        for number, block in enumerate(self._blocks):
+            if block:
+                rows = marshal.loads(zlib.decompress(block))  # noqa: S302 - written by `add_row`
+                yield from compress(rows, self._is_live[number * BLOCK_ROWS : (number + 1) * BLOCK_ROWS])
+        yield from compress(self._open, self._is_live[len(self._blocks) * BLOCK_ROWS :])
+
+    def add_row(self, row: KeyRow) -> int:
+        """Return the number of the row."""
+        self._open.append(row)
+        self._is_live.append(1)
+        if len(self._open) == BLOCK_ROWS:
+            self._blocks.append(zlib.compress(marshal.dumps(self._open, 2), 1))
+            self._open = []
+        return len(self._is_live) - 1
+
+    def remove_row(self, row: int) -> None:
+        """Free a block with its last row, so that a long history of a few keys takes no memory."""
+        self._is_live[row], block = 0, row // BLOCK_ROWS
+        if block < len(self._blocks) and self._is_live.find(1, block * BLOCK_ROWS, (block + 1) * BLOCK_ROWS) < 0:
+            self._blocks[block] = b""
+
+
+class KeyTable:
+    """`rows` has each key once, in the order of the last puts. It stays valid without the table."""
+
+    def __init__(self) -> None:
+        self.rows = KeyRows()
+        self._shelves: defaultdict[bytes, bytearray] = defaultdict(bytearray)
+
+    def __contains__(self, key: bytes) -> bool:
+        shelf, digest = self._find_shelf(key)
+        return digest in shelf
+
+    def put_key(self, key: bytes, entry: bytes, create_revision: int, version: int) -> None:
+        shelf, digest = self._find_shelf(key)
+        if (at := shelf.find(digest)) >= 0:
+            self._remove_slot(shelf, at)
+        shelf += SLOT.pack(digest, create_revision, version, self.rows.add_row((key, entry)))
+
+    def pop_key(self, key: bytes) -> tuple[int, int] | None:
+        """Remove the key. Return its create revision and its version, if it was there."""
+        shelf, digest = self._find_shelf(key)
+        return self._remove_slot(shelf, at) if (at := shelf.find(digest)) >= 0 else None
+
+    def _find_shelf(self, key: bytes) -> tuple[bytearray, bytes]:
+        digest = blake2b(key, digest_size=DIGEST_BYTES).digest()
+        return self._shelves[digest[:SHELF_BYTES]], digest[SHELF_BYTES:]
+
+    def _remove_slot(self, shelf: bytearray, at: int) -> tuple[int, int]:
+        _, create_revision, version, row = SLOT.unpack_from(shelf, at)
+        del shelf[at : at + SLOT.size]
+        self.rows.remove_row(row)
+        return create_revision, version

@@ -3,14 +3,14 @@
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 
-from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, age, find_newest_backup, is_after_moment
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput
+from quorate.common.times import format_utc_time, format_zoned_time
 from quorate.continuous.changes import Moment, Transaction
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.segment import SegmentName
-from quorate.errors import BadInput
-from quorate.text.times import format_utc_time
 
 EXACT_S = 5.0  # a revision whose two times are further apart has an interval and no time
 CLOSE_S = 300.0  # if a time occurs twice in the log, a place this close to it beats one that a jump has passed over
@@ -261,3 +261,24 @@ def build_backup_moment(backup: Manifest) -> ResolvedMoment:
     """Build the moment that is a backup without any change."""
     began = backup.created_at.timestamp()
     return ResolvedMoment(Moment(backup.id, "", backup.revision, "", began, began + backup.duration_s), backup)
+
+
+# A moment in words.
+
+
+def describe_moment(moment: Moment) -> str:
+    """Name the revision and its time, in the zone of this process and in UTC."""
+    if not moment.chain_hash:  # a backup does not tell how old its last write is
+        return f"revision {moment.revision}, written by {format_zoned_time(moment.not_after)}"
+    return f"revision {moment.revision}, written {describe_interval(moment.not_before, moment.not_after)}"
+
+
+def describe_interval(not_before: float, not_after: float) -> str:
+    if not_after - not_before <= EXACT_S:
+        return f"at {format_zoned_time(not_after)}"
+    return f"between {format_zoned_time(not_before)} and {format_zoned_time(not_after)}"
+
+
+def describe_moment_in_utc(moment: Moment) -> str:
+    """Name the revision and the time by which it was written, for text that is stored."""
+    return f"revision {moment.revision}, written by {format_utc_time(moment.not_after)}"

@@ -8,9 +8,9 @@ from pydantic import Field, ValidationError
 
 from quorate.backup.catalogue import HexId, NonNegativeCount, StoredModel
 from quorate.backup.signers import TrustedSigners
+from quorate.common.errors import Corrupt
+from quorate.common.times import format_compact_time
 from quorate.continuous.segment import CHAIN_PATTERN, LOG_FOLDER, ChainId, SegmentName, format_log_prefix
-from quorate.errors import Corrupt
-from quorate.text.times import format_compact_time
 
 RecordKind = Literal["begin", "base", "end", "quarantine", "proof"]
 RECORD_NAMESPACE = "quorate-log-record"

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from datetime import tzinfo
 
-from quorate.errors import BadInput
-from quorate.text.times import parse_past_time
+from quorate.common.errors import BadInput
+from quorate.common.times import parse_past_time
 
 LATEST_MOMENT = "latest"
 

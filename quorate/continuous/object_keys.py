@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from functools import lru_cache
 
-from quorate.kubernetes.storage_names import DERIVED_KINDS, REGISTRY_PREFIX, RESOURCE_NAMES, name_resource
+from quorate.kubernetes.kinds import DERIVED_KINDS, REGISTRY_PREFIX, RESOURCE_NAMES, name_resource
 
 # A kind has two parts if the first is an API group, which has a dot, and for services and their endpoints.
 OBJECT_KEY = re.compile(r"/registry/((?:[^/.]*\.[^/]*/|services/)?[^/]+)/(?:([^/]+)/)?([^/]+)")

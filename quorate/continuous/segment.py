@@ -22,9 +22,9 @@ from typing import Annotated, Literal
 from pydantic import Field, ValidationError
 
 from quorate.backup.catalogue import HexId, NonNegativeCount, Sha256Hex, StoredModel
+from quorate.common.errors import Corrupt
+from quorate.common.ssh_signatures import ARMOR_END
 from quorate.continuous.changes import Change, KeyTotals, Transaction
-from quorate.errors import Corrupt
-from quorate.ssh_signatures import ARMOR_END
 
 LOG_FOLDER = "_log/"  # no cluster can have this name, so no listing of backups sees the log
 SEGMENT_NAMESPACE = "quorate-segment"

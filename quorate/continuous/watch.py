@@ -1,13 +1,18 @@
-"""The answers of a member to the follower, and the interface through which the follower asks."""
+"""What the follower asks a member, how it dates the answers, and when it seals them."""
 
+import math
+from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Protocol
 
-from quorate.continuous.changes import Change
+from quorate.common.link import Link
+from quorate.continuous.changes import Change, Transaction, has_only_heartbeats
 from quorate.etcd.members import EtcdTarget, ListedMember
-from quorate.link import Link
+
+# The answers of a member to the follower, and the interface through which the follower asks.
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,3 +86,97 @@ class WatchedMembers(Protocol):
     def connect(self, target: EtcdTarget) -> AbstractAsyncContextManager[WatchedMember]: ...
 
     def find_link(self, target: EtcdTarget) -> Link: ...
+
+
+# Times for the change log, from linearizable readings of the revision. All times are those of a monotonic clock.
+#
+# A revision was written after the last reading that was lower, and before its arrival or the first reading that
+# reached it. If the store has the revision of a reading, it has every write that was acknowledged before that reading
+# began; that is the recovery point. The revision clock cannot serve here, because its samples need no quorum.
+#
+# The wall clock only labels a revision. If it jumps, the labels jump with it, and no write is delayed or lost.
+
+READINGS_MAX = 1024
+REVISION = attrgetter("revision")
+
+
+@dataclass(frozen=True, slots=True)
+class HeadReading:
+    """The cluster was at `revision` at some time between `asked` and `heard`."""
+
+    asked: float
+    heard: float
+    revision: int
+
+
+@dataclass(slots=True)
+class HeadReadings:
+    """The readings of one chain, the oldest first."""
+
+    readings: list[HeadReading] = field(default_factory=list)
+
+    @property
+    def newest_revision(self) -> int:
+        return self.readings[-1].revision if self.readings else 0
+
+    def add_reading(self, reading: HeadReading) -> None:
+        """Add a reading. Of many, every second one is dropped, which makes intervals wider and never wrong."""
+        if len(self.readings) >= READINGS_MAX:
+            del self.readings[1::2]
+        self.readings.append(reading)
+
+    def forget_before(self, revision: int) -> None:
+        """Drop the readings that say nothing more about the revisions after this one."""
+        del self.readings[: max(0, bisect_right(self.readings, revision, key=REVISION) - 1)]
+
+    def find_interval(self, revision: int, arrival: float) -> tuple[float | None, float]:
+        """Return the times between which the revision was written. The first is None if no reading is older."""
+        position = bisect_left(self.readings, revision, key=REVISION)
+        not_before = self.readings[position - 1].asked if position else None
+        return not_before, self.readings[position].heard if position < len(self.readings) else arrival
+
+    def find_complete_time(self, revision: int) -> float | None:
+        """Return the latest time at which the cluster surely had no write after this revision."""
+        position = bisect_right(self.readings, revision, key=REVISION)
+        return self.readings[position - 1].asked if position else None
+
+
+# The transactions that the follower has received and not yet sealed, and when they are due.
+
+HEARTBEAT_WAIT_S = 60.0
+BUSY_STORE_WAIT_S = 5.0
+WAIT_SHARE = 0.7  # of `every`; the rest is for sealing and for the store
+FULL_BYTES = 4 << 20
+CHANGE_BYTES = 200  # the memory of a change beside its key and value
+
+
+@dataclass(slots=True)
+class WriteBuffer:
+    """`due_at` is a time of the monotonic clock, and infinite while the buffer is empty."""
+
+    transactions: list[Transaction] = field(default_factory=list)
+    size_bytes: int = 0
+    due_at: float = math.inf
+    first_write: int = 0  # the first revision that is no heartbeat; 0 if there is none
+    is_urgent: bool = False
+
+    @property
+    def is_full(self) -> bool:
+        return self.size_bytes >= FULL_BYTES
+
+    def may_wait_for_store(self, now: float) -> bool:
+        """Tell whether a due buffer may grow while the store is busy. So a slow store gets fewer, larger segments."""
+        return not (self.is_full or self.is_urgent) and self.due_at <= now < self.due_at + BUSY_STORE_WAIT_S
+
+    def add_transaction(self, transaction: Transaction, *, now: float, every_s: float) -> None:
+        self.transactions.append(transaction)
+        self.size_bytes += sum(len(each.key) + len(each.value) + CHANGE_BYTES for each in transaction.changes)
+        if not self.first_write and not has_only_heartbeats(transaction.changes):
+            self.first_write = transaction.revision
+        wait_s = every_s * WAIT_SHARE if self.first_write else max(HEARTBEAT_WAIT_S, every_s)
+        self.due_at = min(self.due_at, now if self.is_full else now + wait_s)
+
+    def hasten(self, now: float) -> None:
+        """Make what is there due at once."""
+        if self.transactions:
+            self.due_at, self.is_urgent = min(self.due_at, now), True

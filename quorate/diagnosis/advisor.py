@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.runbook_table import NODE_COMMANDS, get_abilities
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.runbooks.table import NODE_COMMANDS, get_abilities
 
 if TYPE_CHECKING:  # `--help` loads this module, and a finding needs pydantic
     from quorate.diagnosis.finding import Finding

@@ -2,17 +2,16 @@
 
 from collections.abc import Collection, Iterator
 
-from quorate.advice import advise
 from quorate.backup.catalogue import Manifest
-from quorate.continuous.follower_state import ChainEnd, FollowerState
-from quorate.continuous.stored_log import StoredLog
+from quorate.common.advice import advise
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.errors import NoAnswer
+from quorate.common.quantities import format_seconds, format_size
+from quorate.continuous.follower_state import ChainEnd, FollowerState, StoredLog
 from quorate.diagnosis.finding import Finding
-from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossAccount, LossEstimate, account_loss
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.backup_policy import Continuous
-from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds, format_size
 
 LATE_S = 60.0  # beyond `continuous.every`; a change of leader or a restart of the daemon takes less
 CLOSED_GAP_SHOWN_S = 3600.0

@@ -3,14 +3,14 @@
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from quorate.advice import advise
 from quorate.cluster.outage_causes import DISK_BYTES_MIN, advise_freeing_space
+from quorate.common.advice import advise
+from quorate.common.quantities import format_size
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus
 from quorate.node.data.free_space import compute_staging_bytes
-from quorate.text.quantities import format_size
 
 GIB, MIB = 2**30, 2**20
 MEMBERS_MAX = 7  # each further member slows writes down and adds no safety

@@ -1,27 +1,60 @@
 """The context of a diagnosis: a cluster's settings, its observed state, and values derived from both."""
 
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, find_newest_backup
-from quorate.cluster.answers import NOT_ASKED, get_failure
-from quorate.cluster.missing_mounts import find_mount_causes
+from quorate.cluster.lost_data import find_mount_causes
 from quorate.cluster.outage_causes import OutageCause, find_outage_causes
-from quorate.cluster.state import ClusterState
-from quorate.diagnosis.failed_restores import FailedRestore
-from quorate.diagnosis.lost_files import find_lost_file_causes
-from quorate.errors import NoAnswer, Unreachable
+from quorate.cluster.state import NOT_ASKED, ClusterState, get_failure
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.errors import NoAnswer, Unreachable
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
 from quorate.inventory.stores import Store
 from quorate.kubernetes.api_health import ApiHealth
-from quorate.node.controllers.controller_pause import SCRIPT as RESUME_SCRIPT
+from quorate.node.controllers import SCRIPT as RESUME_SCRIPT
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.firewall.client_firewall import CLIENT_TABLE
 from quorate.node.supervision.log_errors import find_exit_reason
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.remote.command import format_root_shell
-from quorate.runbooks.freeze import find_frozen_processes, find_parked_manifests, list_held_servers
+from quorate.restore.freeze import find_frozen_processes, find_parked_manifests, list_held_servers
+from quorate.restore.lay import (
+    advise_new_address,
+    find_foreign_address,
+    find_fullest_backup,
+    find_lost_files,
+    list_files_in_backup,
+)
+
+# Use what was just tried: a member whose data could not be restored is not advised again and again.
+
+ATTEMPTS_MAX = 2  # one failure may come from the network or from the store
+
+
+@dataclass(frozen=True, slots=True)
+class FailedRestore:
+    """A recent restore that has failed while it read the data of a member."""
+
+    operation: str
+    member: str
+    is_damage: bool  # the error says that the data is damaged
+
+
+def list_damaged_members(failures: Sequence[FailedRestore]) -> frozenset[str]:
+    return frozenset(each.member for each in failures if each.is_damage)
+
+
+def choose_untried_option(ways: Sequence[RecoveryOption], failures: Sequence[FailedRestore]) -> RecoveryOption | None:
+    """Choose the option with the least loss, but no member that has failed too often."""
+    members = [each.member for each in failures]
+    given_up = {member for member in members if members.count(member) >= ATTEMPTS_MAX}
+    return next((way for way in ways if not (way.id == "from-member" and way.member in given_up)), None)
+
+
+# The context of a diagnosis: a cluster's settings, its observed state, and values derived from both.
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,3 +208,35 @@ class DiagnosisContext:
         if not self.settings.has_nodes:
             return WITHOUT_SSH_PAGE.with_comment(f"says what to do on the machine of {name}")
         return Advice(f"{format_root_shell(self.settings, name, terminal=terminal)} {command}", comment=comment)
+
+
+# Find files that a node has lost and needs to start, and backups whose bundle contains them.
+
+
+def find_lost_file_causes(cluster: str, settings: Cluster, seen: ClusterState) -> Iterator[OutageCause]:
+    """Report each silent member whose etcd has lost its unit, its manifest or its certificates."""
+    for name, node in sorted(seen.reachable.items()):
+        lost = find_lost_files(settings, node)
+        if not isinstance(seen.etcd.get(name), NoAnswer) or not {settings.etcd.process, *node.signs.absent} & {*lost}:
+            continue
+        gone = f"{', '.join(lost)} {'are' if len(lost) > 1 else 'is'} missing"
+        if advice := advise_lay(cluster, settings, seen, name):
+            yield OutageCause(name, "files", f"{gone}; a backup contains the files", advice)
+        elif settings.etcd.process in lost:
+            yield OutageCause(
+                name, "files", f"{gone}, and no backup contains the files", advise("page", "replace-member")
+            )
+
+
+def advise_lay(cluster: str, settings: Cluster, seen: ClusterState, name: str) -> Advice:
+    """Advise to lay a node's missing files; no advice if none are missing or no backup has them."""
+    lost = find_lost_files(settings, seen.reachable[name])
+    backup = find_fullest_backup(seen.manifests, seen, name, lost) if lost else None
+    if not (backup and list_files_in_backup(backup, name, lost)):
+        return NO_ADVICE
+    is_replaced_without_lay = settings.is_managed("replace-member") and not settings.is_managed("lay")
+    if seen.has_quorum and settings.etcd.process in lost and is_replaced_without_lay:
+        return advise("page", "replace-member", comment=f"prepare {name} as a new machine")
+    if find_foreign_address(backup, settings.member(name, cluster), seen.reachable[name]):
+        return advise_new_address(cluster, seen, name)
+    return advise("lay", cluster, "--node", name)

@@ -4,27 +4,37 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from typing import Literal
 
-from quorate.advice import NO_ADVICE, advise
 from quorate.cluster.control_plane import advise_manifest_removal, find_duplicate_manifests, find_stopped_kubelets
 from quorate.cluster.outage_causes import (
     advise_rotation,
     list_control_plane_certificates,
 )
-from quorate.diagnosis.context import DiagnosisContext
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.errors import CredentialUnreadable, Forbidden, NoAnswer
+from quorate.common.quantities import format_seconds
+from quorate.diagnosis.context import DiagnosisContext, advise_lay
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.lost_files import advise_lay
 from quorate.diagnosis.recovery_options import find_recovery_options
-from quorate.diagnosis.startup import advise_waiting, list_restarting_pods
-from quorate.node.controllers.controller_pause import CONTROLLER_MANAGER, SCRIPT, find_resume_time
+from quorate.diagnosis.startup import (
+    API_REFUSAL_KINDS,
+    advise_waiting,
+    compute_lease_age_s,
+    is_api_silent,
+    list_elections,
+    list_restarting_pods,
+    list_stale_leases,
+)
+from quorate.kubernetes.api_health import ApiHealth, WebhookRejection, advise_webhook_removal
+from quorate.node.controllers import CONTROLLER_MANAGER, SCRIPT, find_resume_time
 from quorate.node.facts.probe import UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
-from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.node.facts.static_pods import get_parked_path
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.node.tls.leaf_files import list_leaf_places
 from quorate.remote.command import quote_script
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN, describe_certificate_end
-from quorate.runbooks.freeze import find_parked_manifests
-from quorate.runbooks.lay import find_lost_files
+from quorate.restore.freeze import find_parked_manifests
+from quorate.restore.lay import find_lost_files
 
 TIMER_LATE_S = 60.0
 
@@ -169,3 +179,85 @@ CONTROL_PLANE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...]
     diagnose_duplicate_manifests,
     diagnose_control_plane_certificates,
 )
+
+
+# Findings about a Kubernetes that cannot be used although etcd serves: a webhook, the kubeconfig, the leaders.
+
+
+def diagnose_kubernetes_api(case: DiagnosisContext) -> Iterator[Finding]:
+    """Report what the API servers show. An outage of etcd, an operation or a freeze explains all of it."""
+    if not case.expects_api:
+        return
+    failures = [each for each in case.apis.values() if isinstance(each, NoAnswer)]
+    for url, answer in case.apis.items():
+        rejection = answer.rejection if isinstance(answer, ApiHealth) else None
+        if rejection and (not rejection.is_denial or list_stale_leases(case)):  # a policy may deny only our write
+            yield report_webhook(case, url, rejection)
+            break
+    if refusal := next((each for each in failures if each.kind in API_REFUSAL_KINDS), None):
+        yield report_refused_kubeconfig(refusal)
+    elif is_api_silent(case):
+        evidence = "; ".join(each.reason for each in failures)
+        advice = advise_starting_component(case) or advise("page", "api-unreachable")
+        facts = (("", "etcd serves, so do NOT restore"),)
+        yield Finding("api-unreachable", "WARN", "no API server of Kubernetes answers", evidence, advice, facts=facts)
+    yield from diagnose_fence(case)
+    yield from diagnose_stale_leases(case)
+
+
+def diagnose_fence(case: DiagnosisContext) -> Iterator[Finding]:
+    if operation := next(
+        (each.fence for each in case.apis.values() if isinstance(each, ApiHealth) and each.fence), ""
+    ):
+        message = f"an admission fence refuses writes to the objects that {operation} brings back"
+        evidence = "it ends by itself within 3 minutes unless the daemon renews it"
+        yield Finding("admission-fence", "WARN", message, evidence, advise("operations ls", comment="shows its step"))
+
+
+def report_webhook(case: DiagnosisContext, url: str, rejection: WebhookRejection) -> Finding:
+    assert case.settings.kubernetes
+    message = f"the admission webhook {rejection.webhook} blocks writes"
+    verb = "denies" if rejection.is_denial else "cannot be called, so the API server rejects"
+    fact = f"it {verb} a write of {rejection.resource}; etcd serves, so do NOT restore"
+    kubeconfig = case.settings.kubernetes.kubeconfig
+    advice = advise_webhook_removal(rejection.webhook, rejection.configurations, kubeconfig=kubeconfig, url=url)
+    return Finding("webhook-blocks", "FAIL", message, rejection.reason, advice, facts=(("", fact),))
+
+
+def report_refused_kubeconfig(refusal: NoAnswer) -> Finding:
+    if refusal.kind == CredentialUnreadable.kind:
+        message = "the kubeconfig of the inventory cannot be used, so a restore would be refused"
+        return Finding("no-kubeconfig", "WARN", message, refusal.reason, advise("page", "no-kubeconfig"))
+    cause = "its user lacks rights" if refusal.kind == Forbidden.kind else "its credential is not accepted"
+    fact = f"{cause}: other users may be locked out too, and a restore could not be verified"
+    advice = advise("page", "kubeconfig-refused", comment="says how to get access again")
+    message = "the kubeconfig of the inventory is refused"
+    return Finding("kubeconfig-refused", "FAIL", message, refusal.reason, advice, facts=(("", fact),))
+
+
+def diagnose_stale_leases(case: DiagnosisContext) -> Iterator[Finding]:
+    """A controller whose flags were not read may be switched off on purpose, so that is only a warning."""
+    unread = {each.role for each in list_elections(case) if not each.certain}
+    for role, lease in list_stale_leases(case).items():
+        age = format_seconds(compute_lease_age_s(case, lease))
+        effect = "it does no work, or it was switched off" if role in unread else "it does no work on any node"
+        evidence = f"nobody has renewed its Lease for {age}: {effect}"
+        advice = advise_starting_component(case) or advise_controller_log(case, role, lease.holder)
+        yield Finding("leader-stale", "WARN" if role in unread else "FAIL", f"{role} has no leader", evidence, advice)
+
+
+def advise_starting_component(case: DiagnosisContext) -> Advice | None:
+    """Advise what starts a stopped component. If all run, wait once: after an outage of etcd, they need some time."""
+    if stopped := (*diagnose_stopped_components(case), *diagnose_parked_manifests(case)):
+        return stopped[0].advice
+    return None if case.waited else advise_waiting(case)
+
+
+def advise_controller_log(case: DiagnosisContext, role: str, holder: str) -> Advice:
+    """Advise the log on the node of the last leader. A holder's name begins with the name of its host."""
+    nodes = sorted(case.seen.reachable)
+    name = next((each for each in nodes if each == holder.partition("_")[0]), nodes[0])
+    process = next((get_process(each.process) for each in case.settings.control_plane if each.role == role), None)
+    if process is None and not case.process.runs_control_plane:
+        return advise("page", "leader-stale")
+    return case.advise_on_node(name, (process or case.process).format_log_command())

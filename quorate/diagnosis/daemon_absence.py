@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
 from quorate.diagnosis.advisor import START_DAEMON
 from quorate.diagnosis.finding import Finding
 

@@ -2,12 +2,14 @@
 
 from collections.abc import Iterator
 
-from quorate.advice import Advice, advise
 from quorate.backup.catalogue import Manifest, age
-from quorate.cluster import agreement
+from quorate.cluster import data_source
 from quorate.cluster.data_source import find_member_source
 from quorate.cluster.history import find_foreign_members
 from quorate.cluster.late_answers import has_waited_long
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput, NoAnswer
+from quorate.common.times import format_utc_time
 from quorate.continuous.follower_state import ChainEnd
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.diagnosis.context import DiagnosisContext
@@ -18,14 +20,12 @@ from quorate.diagnosis.recovery_options import (
     offer_latest_moment,
     offer_member_restore,
 )
-from quorate.diagnosis.snapshot_files import advise_own_file
-from quorate.diagnosis.timeouts import advise_longer_inspection
+from quorate.diagnosis.recovery_sources import advise_own_file
+from quorate.diagnosis.silent_nodes import advise_longer_inspection
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, build_restore_option
-from quorate.errors import BadInput, NoAnswer
+from quorate.etcd.consistency_checks import DIFFERS_TEXT, describe_hashes, find_differing_members, has_hash_mismatch
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
-from quorate.etcd.hash_comparison import DIFFERS_TEXT, describe_hashes, find_differing_members, has_hash_mismatch
 from quorate.restore.moments import MOMENT_OPTION
-from quorate.text.times import format_utc_time
 
 HISTORY_BREAKS = frozenset({"other-cluster", "lower-revision", "other-content"})  # causes of a gap in the log
 
@@ -34,10 +34,10 @@ def diagnose_corrupt_alarm(case: DiagnosisContext) -> Iterator[Finding]:
     seen = case.seen
     if not seen.corrupt_ids:
         return
-    hashes, accused = agreement.estimate_hashes(seen), agreement.list_accused_members(seen)
+    hashes, accused = data_source.estimate_hashes(seen), data_source.list_accused_members(seen)
     message, evidence = "etcd has raised the alarm CORRUPT", f"it names {join_names(accused) or 'no present member'}"
     is_late = any(isinstance(each, NoAnswer) and each.late for each in hashes.values())
-    if agreement.is_alarm_left_over(seen, seen.outage.hashes):
+    if data_source.is_alarm_left_over(seen, seen.outage.hashes):
         way = build_option("disarm", "disarm the alarm", NO_LOSS, advise("maintain", case.name))
         evidence += f", and {join_names(hashes)} hold the same data; etcd refuses requests until it is disarmed"
         yield Finding("corrupt", "FAIL", "the alarm CORRUPT is left over", evidence, way.advice, (way,))
@@ -53,15 +53,15 @@ def diagnose_corrupt_alarm(case: DiagnosisContext) -> Iterator[Finding]:
 
 def diagnose_data_mismatch(case: DiagnosisContext) -> Iterator[Finding]:
     """Report a difference, until a newer backup finds none or a member is replaced."""
-    seen, hashes = case.seen, agreement.estimate_hashes(case.seen)
+    seen, hashes = case.seen, data_source.estimate_hashes(case.seen)
     if case.claim or not seen.has_quorum or not has_hash_mismatch(hashes):
         return
-    if backup := agreement.find_differing_backup(seen):
+    if backup := data_source.find_differing_backup(seen):
         found = f"{'; '.join(each for each in backup.findings if DIFFERS_TEXT in each)}; found by backup {backup.id}"
     else:
         revisions = ", ".join(f"{name} {each.revision}" for name, each in sorted(seen.answering.items()))
         found = f"they have applied the same log, and have different revisions: {revisions}"
-    odd = find_differing_members(agreement.recall_hashes(seen))
+    odd = find_differing_members(data_source.recall_hashes(seen))
     ways = list_ways_to_one_state(case, odd)
     message = "the members hold different data" + ("" if odd else ", and no majority agrees")
     evidence = f"{found}. A client reads different values from different members"
@@ -79,14 +79,14 @@ def list_ways_to_one_state(case: DiagnosisContext, suspects: tuple[str, ...]) ->
 
     Data that a majority shares comes first. Without it, the last state that all had comes before that of one member.
     """
-    hashes, is_disputed = agreement.estimate_hashes(case.seen), agreement.is_data_disputed(case.seen)
+    hashes, is_disputed = data_source.estimate_hashes(case.seen), data_source.is_data_disputed(case.seen)
     unaccused = sorted(case.seen.answering) if len(suspects) <= 1 and not is_disputed else ()
-    sound = agreement.list_sound_members(agreement.recall_hashes(case.seen)) or unaccused
+    sound = data_source.list_sound_members(data_source.recall_hashes(case.seen)) or unaccused
     trusted = list(offer_members(case, [name for name in sound if name in case.seen.answering.keys() - {*suspects}]))[
         :1
     ]
     one_for_each_state = {hashes[name]: name for name in sorted(hashes, reverse=True)} if is_disputed else {}
-    doubtful = {*agreement.list_accused_members(case.seen), *agreement.list_outvoted_members(case.newest)}
+    doubtful = {*data_source.list_accused_members(case.seen), *data_source.list_outvoted_members(case.newest)}
     by_revision = sorted(
         one_for_each_state.values(), key=lambda name: (name in doubtful, -case.seen.answering[name].revision)
     )
@@ -106,7 +106,7 @@ def offer_odd_replacement(case: DiagnosisContext, suspects: tuple[str, ...]) -> 
         advice = advise("replace-member", case.name, suspects[0] if case.seen.corrupt_ids else "--odd-one-out")
         what = f"replace {suspects[0]}: it rejoins with an empty directory, and gets the data of the others"
         revisions = {name: each.revision for name, each in case.seen.answering.items()}
-        is_ahead = agreement.has_revision_split(case.seen) and revisions.get(suspects[0]) == max(revisions.values())
+        is_ahead = data_source.has_revision_split(case.seen) and revisions.get(suspects[0]) == max(revisions.values())
         loses = f"the writes that only {suspects[0]} has" if is_ahead else NO_LOSS
         yield build_option("replace-member", what, loses, advice, suspects[0])
 

@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Literal
 
-from quorate.advice import Advice
+from quorate.common.advice import Advice
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import FaultKind
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,17 +7,17 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import NoAnswer
+from quorate.common.operation_ids import parse_operation_time
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
-from quorate.errors import NoAnswer
 from quorate.etcd.membership import get_member_list
 from quorate.inventory.fields import format_setting_duration
 from quorate.inventory.machines import OwnSsh
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from quorate.node.leftovers import list_real_live_paths, parse_leftover_name
-from quorate.operation_ids import parse_operation_time
 from quorate.remote.command import Node, format_root_ssh, quote_script
 
 

@@ -6,12 +6,11 @@ A start does not help such a member. The others have the data.
 import re
 from collections.abc import Iterator
 
-from quorate.advice import advise
-from quorate.cluster.deleted_data import find_ending_members, is_quorum_ending
-from quorate.database.wal import LogPosition
-from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.failed_restores import list_damaged_members
+from quorate.cluster.lost_data import find_ending_members, is_quorum_ending
+from quorate.common.advice import advise
+from quorate.diagnosis.context import DiagnosisContext, list_damaged_members
 from quorate.diagnosis.finding import Finding
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.membership import get_member_list
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.log_errors import find_last_end, format_log_line, reports_damage

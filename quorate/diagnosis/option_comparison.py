@@ -3,12 +3,12 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from quorate.diagnosis.suspect_state import SUSPECT_OPTION
+from quorate.common.released_strings import parse_option_source
+from quorate.diagnosis.recovery_sources import SUSPECT_OPTION
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
+from quorate.restore.longer_look import LONGER_LOOK_OPTION
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
-from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
-from quorate.text.released_strings import parse_option_source
 
 # These options prepare a recovery or examine the cluster. They lose nothing, but they replace no restore.
 PREPARING_OPTIONS = frozenset({"lay", "reach", "look", LONGER_LOOK_OPTION})

@@ -1,35 +1,45 @@
 """Findings about quorum and membership: lost members, foreign data, frozen and claimed clusters."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from quorate.advice import Advice, advise
-from quorate.cluster import history, late_answers, unreadable_members
-from quorate.cluster.founders import list_lone_servers
+from quorate.backup.catalogue import Setback
+from quorate.cluster import history, late_answers
+from quorate.cluster import late_answers as unreadable_members
+from quorate.cluster.history import find_cluster_setback
+from quorate.cluster.lost_data import list_lone_servers
 from quorate.cluster.outage_causes import advise_rotation
-from quorate.cluster.state import ClusterState
-from quorate.diagnosis import timeouts
-from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.failed_restores import choose_untried_option
+from quorate.cluster.state import ClusterState, get_answer
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import NoAnswer
+from quorate.diagnosis import silent_nodes
+from quorate.diagnosis.context import DiagnosisContext, choose_untried_option
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.member_facts import list_member_facts
+from quorate.diagnosis.member_data import has_ended_on_damage, is_known_as_damaged
 from quorate.diagnosis.recovery_options import (
+    build_option,
     find_conditional_options,
     find_majority_cluster_id,
     find_recovery_options,
     find_thaw_problem,
+    offer_backup_restore,
+    offer_latest_moment,
 )
-from quorate.diagnosis.snapshot_files import advise_own_file
-from quorate.diagnosis.without_ssh import is_majority_leaderless, report_missing_quorum
+from quorate.diagnosis.recovery_sources import advise_own_file, offer_suspect_state
+from quorate.diagnosis.refused_advice import advise_pull
+from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row, get_member_list
-from quorate.node.controllers.controller_hold import HOLD_FILE_NAME
+from quorate.inventory.models import WITHOUT_SSH_PAGE
+from quorate.node.controllers import HOLD_FILE_NAME
 from quorate.node.data.data_directory import NodeClaim
+from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.remote.command import format_root_shell, quote_script
 from quorate.remote.guard import format_void_claim_removal, parse_claim_holder
 from quorate.remote.mounts import NOT_MOUNTED
-from quorate.runbooks.freeze import are_controllers_held, is_awaiting_data, list_held_servers
+from quorate.restore.freeze import are_controllers_held, is_awaiting_data, list_held_servers
+from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
 
 
 def get_quorum_state(case: DiagnosisContext) -> str:
@@ -209,11 +219,11 @@ def mark_claim_running(claimed: Finding, case: DiagnosisContext) -> Finding:
 
 def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
     """Report a lost quorum: a majority may serve unseen, a start may be enough, or a restore is needed."""
-    seen, undecided = case.seen, timeouts.is_state_undecided(case)
+    seen, undecided = case.seen, silent_nodes.is_state_undecided(case)
     if (
         seen.has_majority
         or case.closed_members
-        or (undecided and not timeouts.is_majority_silent(case))
+        or (undecided and not silent_nodes.is_majority_silent(case))
         or (case.frozen and not case.claim and find_thaw_problem(case))
     ):
         return
@@ -243,7 +253,7 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         warning = "do NOT restore before you know that these machines are off: they may be serving clients"
         ways = () if undecided else find_conditional_options(case)
         way = choose_untried_option(ways, case.failed_restores)
-        look = timeouts.advise_longer_inspection(case) if undecided else advise("doctor", case.name)
+        look = silent_nodes.advise_longer_inspection(case) if undecided else advise("doctor", case.name)
         if not (undecided or seen.reachable or seen.answering):
             look = look.with_comment("if all machines are gone for good, read", advise("page", "restore-lost-site"))
         facts, advice = (*facts, ("", warning)), way.advice if way else look
@@ -314,7 +324,7 @@ def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
     ):
         return
     by_member = {way.member: way for way in find_recovery_options(case) if not way.source}
-    slow = timeouts.list_slow_members(case)
+    slow = silent_nodes.list_slow_members(case)
     for name, instead in sorted(case.gone.items(), key=lambda each: each[0] in case.seen.unreachable):
         if name in slow:
             continue
@@ -324,3 +334,106 @@ def diagnose_member_lost(case: DiagnosisContext) -> Iterator[Finding]:
         advice = way.advice if way else case.advise_on_node(name, case.process.format_log_command())
         message, ways = f"{name} is lost, the quorum holds", (way,) if way else ()
         yield Finding("member-lost", "FAIL", message, f"{instead}. {warning}", advice, ways, facts=facts, member=name)
+
+
+# The state of members in a few words each, without raw errors. Members in the same state share one fact.
+
+STATE_TEXTS = {
+    "failed": "has failed",
+    "inactive": "is stopped",
+    "activating": "has not finished its start",
+    "active": "runs without answering",
+}
+
+
+def list_member_facts(case: DiagnosisContext, names: Iterable[str]) -> tuple[tuple[str, str], ...]:
+    names_by_state: dict[str, list[str]] = {}
+    for name in sorted(names):
+        names_by_state.setdefault(describe_member(case, name), []).append(name)
+    return tuple((", ".join(group), state) for state, group in names_by_state.items())
+
+
+def describe_member(case: DiagnosisContext, name: str) -> str:
+    etcd, node = case.seen.answering.get(name), case.seen.nodes.get(name)
+    if not case.settings.has_nodes:
+        return f"answers at revision {etcd.revision}" if etcd else "etcd does not answer"
+    if node is None or isinstance(node, NoAnswer):
+        silence = describe_silent_node(node)
+        return f"answers at revision {etcd.revision}; {silence}" if etcd else f"etcd does not answer, and {silence}"
+    if etcd:
+        return f"answers at revision {etcd.revision}"
+    state = "failed" if has_ended_on_damage(case, name) else case.unit(node).state
+    return f"etcd {STATE_TEXTS.get(state, f'is {state}')}, and its {describe_data(case, name, node)}"
+
+
+def describe_data(case: DiagnosisContext, name: str, node: NodeState) -> str:
+    if case.wiped(name):
+        return "database is empty" if case.has_data(node) else "database is missing"
+    is_damaged = is_known_as_damaged(case, name)
+    return "data is damaged" if is_damaged else "data exists"
+
+
+def describe_silent_node(silence: NoAnswer | None) -> str:
+    if silence is None:
+        return "the node was not asked"
+    if silence.has_untrusted_host_key:
+        return "the node has an untrusted host key"
+    return "the node was not inspected in time" if silence.late else "SSH to the node fails"
+
+
+# Diagnose a cluster without SSH that has no quorum. No node can tell whether its members are down or cut off.
+
+WARNING = "do NOT restore before you have checked the members: they may only be cut off from this machine"
+
+
+def is_majority_leaderless(seen: ClusterState) -> bool:
+    """Tell whether so many members answer without a leader that the silent ones cannot be a quorum."""
+    leaderless = sum(not (each.leader or each.learner or each.shares_address) for each in seen.answering.values())
+    return seen.voters - leaderless < seen.quorum
+
+
+def report_missing_quorum(case: DiagnosisContext) -> Finding:
+    seen, files = case.seen, list_file_options(case)
+    advice = WITHOUT_SSH_PAGE.with_comment("first check and start the members")
+    if ahead := find_member_ahead(case):
+        advice = advice.with_comment(f"{advice.comment}; {ahead} has more than the store, so keep it running")
+    elif files:
+        advice = advice.with_comment(f"{advice.comment}; only if their data is lost", files[0].advice)
+    ways = (
+        build_option("start", "check the members, and start those that are stopped", NO_LOSS, WITHOUT_SSH_PAGE),
+        *files,
+    )
+    if setback := find_cluster_setback(seen):
+        return report_stopped_setback(setback, files)
+    count = f"{len(seen.answering)} of {seen.voters} members answer, {seen.quorum} are needed"
+    count = "its address serves no read" if case.settings.has_shared_address else count
+    evidence, facts = "; ".join((*case.gone.values(), WARNING)), (*list_member_facts(case, seen.etcd), ("", WARNING))
+    if is_majority_leaderless(seen):
+        return Finding("quorum-lost", "FAIL", f"quorum is lost: {count}", evidence, advice, ways, facts=facts)
+    message = f"the state of the cluster is unknown: {count}"
+    return Finding("majority-unreachable", "FAIL", message, evidence, advice, ways, facts=facts)
+
+
+def report_stopped_setback(setback: Setback, files: tuple[RecoveryOption, ...]) -> Finding:
+    """Advise no start: members with two histories under the same revisions would serve different data."""
+    message = f"the cluster does not serve, and its data has gone back behind {setback.describe()}"
+    evidence = "do not start the members; one that was stopped before the data went back may have more than the store"
+    advice = WITHOUT_SSH_PAGE.with_comment("says how to restore by hand", *(each.advice for each in files[:1]))
+    return Finding("impostor", "FAIL", message, evidence, advice, files)
+
+
+def list_file_options(case: DiagnosisContext) -> tuple[RecoveryOption, ...]:
+    """List the sources in the store, the least loss first, each with the command that writes it into a file."""
+    restores = tuple(filter(None, (offer_latest_moment(case), offer_backup_restore(case))))
+    restores = offer_moment_before_shrink(case.name, get_answer(case.seen.writes.suspect_moment, None), restores)
+    restores += tuple(filter(None, (offer_suspect_state(case),)))
+    return tuple(replace(each, command=str(advise_pull(each.advice))) for each in restores)
+
+
+def find_member_ahead(case: DiagnosisContext) -> str:
+    """Return the answering member with the highest revision, if the store does not have that revision."""
+    revisions = {name: each.revision for name, each in case.seen.answering.items()}
+    name = max(revisions, key=revisions.__getitem__, default="")
+    if not name or (case.newest and case.newest.revision >= revisions[name]):
+        return ""
+    return "" if find_newer_moment(case.seen, revisions[name] - 1) else name

@@ -4,18 +4,15 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.advice import Advice, advise
 from quorate.backup.catalogue import LATEST, is_after_moment
-from quorate.cluster.agreement import list_outvoted_members
-from quorate.cluster.answers import get_answer
 from quorate.cluster.data_source import (
     MemberHoldings,
     MemberSource,
     build_member_source,
     find_member_source,
+    list_outvoted_members,
     name_member_source,
 )
-from quorate.cluster.founders import describe_lone_loss, list_lone_founders, list_lone_servers
 from quorate.cluster.history import (
     ClusterHistory,
     MemberData,
@@ -26,41 +23,41 @@ from quorate.cluster.history import (
     find_furthest_data,
     find_impostor_evidence,
 )
-from quorate.cluster.late_answers import list_undecided
+from quorate.cluster.late_answers import find_unreadable_members, is_member_hanging, list_undecided
+from quorate.cluster.lost_data import describe_lone_loss, list_lone_founders, list_lone_servers
 from quorate.cluster.outage_causes import OutageCause
 from quorate.cluster.revision_loss import account_moment_loss, describe_lost_revisions, describe_setback_loss
-from quorate.cluster.state import ClusterState
-from quorate.cluster.unreadable_members import find_unreadable_members, is_member_hanging
+from quorate.cluster.state import ClusterState, get_answer
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput, NoAnswer
+from quorate.common.quantities import format_age_limit
+from quorate.continuous.log_moments import describe_moment_in_utc
 from quorate.continuous.log_records import get_chain_cluster_id
-from quorate.continuous.moment_text import describe_moment_in_utc
-from quorate.database.wal import LogPosition
-from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.failed_restores import choose_untried_option, list_damaged_members
-from quorate.diagnosis.lost_files import advise_lay
+from quorate.diagnosis.context import DiagnosisContext, advise_lay, choose_untried_option, list_damaged_members
 from quorate.diagnosis.member_data import (
     find_damage_message,
     find_rejoin_problem,
     has_ended_on_damage,
     is_known_as_damaged,
 )
+from quorate.diagnosis.recovery_sources import list_overrides, offer_snapshot_files, offer_suspect_state
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.silent_nodes import (
     add_silent_nodes,
     advise_new_machines,
     assume_nodes_off,
     describe_gone_nodes,
+    is_state_undecided,
     list_silent_nodes,
+    list_slow_members,
+    offer_longer_look,
 )
-from quorate.diagnosis.snapshot_files import offer_snapshot_files
 from quorate.diagnosis.startup import START_WAIT_S, advise_waiting, is_member_starting, list_restarting_members
-from quorate.diagnosis.suspect_state import list_overrides, offer_suspect_state
-from quorate.diagnosis.timeouts import is_state_undecided, list_slow_members, offer_longer_look
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption, build_restore_option
-from quorate.errors import BadInput, NoAnswer
 from quorate.etcd.data_loss import RestoreSource
+from quorate.etcd.database.wal import LogPosition
 from quorate.restore.moments import MOMENT_OPTION, find_newer_moment, offer_moment_before_shrink
-from quorate.runbooks.restore import build_backup_source
-from quorate.text.age import format_age_limit
+from quorate.restore.runbook import build_backup_source
 
 
 def build_option(option_id: str, what: str, loses: str, advice: Advice, member: str = "") -> RecoveryOption:

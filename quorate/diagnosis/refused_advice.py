@@ -1,11 +1,14 @@
 """Replace advice to run a runbook that a distribution, or a cluster without SSH, does not have."""
 
 from dataclasses import replace
+from itertools import pairwise
 
-from quorate.advice import Advice, advise
+from quorate.backup.catalogue import LATEST
+from quorate.common.advice import Advice, advise
+from quorate.diagnosis.advisor import find_restored_cluster, list_command_words
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
-from quorate.runbook_table import find_runbook
+from quorate.runbooks.table import find_runbook
 
 
 def find_refused_runbook(settings: Cluster, advice: Advice) -> str:
@@ -35,3 +38,19 @@ def replace_refused_advice(settings: Cluster, advice: Advice) -> Advice:
 
 def replace_refused_finding_advice(settings: Cluster, finding: Finding) -> Finding:
     return replace(finding, advice=replace_refused_advice(settings, finding.advice))
+
+
+# Turn the advice to restore a cluster without SSH into the command that writes the same source into a file.
+
+MOMENT_OPTIONS = ("--at", "--revision")
+
+
+def advise_pull(restore: Advice) -> Advice:
+    cluster, values = find_restored_cluster(restore), dict(pairwise(list_command_words(restore)))
+    snapshot, has_moment = values.get("--snapshot", LATEST), not values.keys().isdisjoint(MOMENT_OPTIONS)
+    if snapshot == LATEST:
+        snapshot = cluster if has_moment else f"{cluster}/{LATEST}"
+    elif not snapshot.startswith(f"{cluster}/"):
+        return WITHOUT_SSH_PAGE.with_comment("says how to import a file, and how to restore it by hand")
+    options = (word for name in (*MOMENT_OPTIONS, "--store") if name in values for word in (name, values[name]))
+    return advise("snapshots pull", snapshot, f"{cluster}.db", *options, comment=restore.comment)

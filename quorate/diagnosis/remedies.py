@@ -1,11 +1,12 @@
 """The faults that one runbook mends, and the findings that carry that remedy."""
 
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 
-from quorate.advice import advise
 from quorate.cluster.outage_causes import list_etcd_certificates
-from quorate.diagnosis.certificate_expiry import needs_new_authority
+from quorate.common.advice import advise
+from quorate.diagnosis.certificates import needs_new_authority
 from quorate.diagnosis.cluster_size import is_fragmented
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, Remedy
@@ -13,11 +14,11 @@ from quorate.diagnosis.membership import list_learners
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.engine.procedure import load_procedure
 from quorate.etcd.defragmentation import list_nospace_members
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import FaultKind
 from quorate.node.facts.certificates import EXPIRY_NOTICE_DAYS
 from quorate.node.supervision.supervised_processes import get_etcd_process
-from quorate.runbook_table import get_runbook
-from quorate.runbooks.start_member import explain_not_failed
+from quorate.rolling.start_member import explain_not_failed
+from quorate.runbooks.table import get_runbook
 
 JOINING_STEPS = ("check", "disk", "add", "join", "promote", "prove", "api")  # of `scale`
 KUBEADM_SUCCESSOR = "a new machine has its address and its files (for another address: quorate page member-lost)"
@@ -96,3 +97,26 @@ def attach_remedies(case: DiagnosisContext, findings: list[Finding]) -> list[Fin
         return replace(finding, remedy=next(about, None))
 
     return [attach(each) for each in findings]
+
+
+# The conditions that the daemon waits for before it starts a remedy, and the findings that show it.
+
+
+@dataclass(frozen=True, slots=True)
+class RemedyWait:
+    """The wait of one remedy, as of the daemon's survey at the time `surveyed`."""
+
+    fault: FaultKind
+    member: str
+    surveyed: float
+    earliest: float
+    waits_for: str = ""
+
+
+def add_remedy_wait(finding: Finding, waits: Iterable[RemedyWait]) -> Finding:
+    remedy = finding.remedy
+    for wait in waits:
+        if remedy and (wait.fault, wait.member) == (remedy.fault, remedy.member):
+            earliest_at = datetime.fromtimestamp(round(wait.earliest), UTC)
+            return replace(finding, remedy=replace(remedy, earliest_at=earliest_at, waits_for=wait.waits_for))
+    return finding

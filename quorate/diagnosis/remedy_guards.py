@@ -9,10 +9,10 @@ from quorate.diagnosis.rules import diagnose_backups
 from quorate.engine.gates import GateRule, GateTable, Override
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.etcd.membership import count_votes, find_member_row, get_member_list
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import FaultKind
 from quorate.node.facts.probe import NodeState
 from quorate.restore.environment_gates import get_quota_bytes
-from quorate.runbook_table import get_abilities
+from quorate.runbooks.table import get_abilities
 
 HOUR_S, DAY_S = 3600.0, 86400.0
 SIGHTINGS_MIN, SEEN_MIN_S = 3, 120.0

@@ -1,41 +1,45 @@
 """All findings about a cluster, worst first, each with its evidence and the next command."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 from typing import Literal
 
-from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import LATEST, Manifest, format_cluster_id
 from quorate.cluster.history import build_cluster_history
 from quorate.cluster.late_answers import list_undecided
-from quorate.cluster.outage_causes import advise_freeing_space, advise_larger_quota, list_etcd_certificates
+from quorate.cluster.outage_causes import (
+    OutageCause,
+    advise_freeing_space,
+    advise_larger_quota,
+    list_etcd_certificates,
+)
+from quorate.common.advice import NO_ADVICE, Advice, advise
 from quorate.diagnosis import (
-    certificate_expiry,
+    certificates,
     cluster_size,
     config_advice,
     control_plane,
-    left_out_nodes,
     membership,
     quorum,
-    timeouts,
-    versions,
+    silent_nodes,
 )
+from quorate.diagnosis import config_advice as versions
+from quorate.diagnosis import membership as left_out_nodes
 from quorate.diagnosis.advisor import CONSEQUENCES
-from quorate.diagnosis.bundle_choice import diagnose_ca_key_choice
+from quorate.diagnosis.backups import diagnose_ca_key_choice, diagnose_restore_tools, diagnose_single_stores
 from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.control_plane import diagnose_kubernetes_api
 from quorate.diagnosis.differing_data import diagnose_corrupt_alarm, diagnose_data_mismatch
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.diagnosis.kept_data import diagnose_kept_data
-from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
 from quorate.diagnosis.member_data import diagnose_deleted_data
-from quorate.diagnosis.merge import merge_findings
+from quorate.diagnosis.recovery_options import offer_cause_removal
+from quorate.diagnosis.recovery_sources import advise_own_file
 from quorate.diagnosis.refused_advice import replace_refused_finding_advice
 from quorate.diagnosis.remedies import attach_remedies
-from quorate.diagnosis.restore_tools import diagnose_restore_tools
-from quorate.diagnosis.snapshot_files import advise_own_file
-from quorate.diagnosis.store_gaps import diagnose_single_stores
 from quorate.diagnosis.way_out import WayOut
+from quorate.engine.recovery_option import RecoveryOption
 from quorate.etcd.defragmentation import list_nospace_members
 from quorate.inventory.fields import format_setting_duration
 from quorate.node.facts.probe import NodeState
@@ -130,7 +134,7 @@ def diagnose_certificates(case: DiagnosisContext) -> Iterator[Finding]:
             files = dict(list_etcd_certificates(case.seen, member.name))
             for path, problem in find_certificate_problems(case.settings, member, node, case.seen):
                 evidence = "without a valid one the member cannot talk to other members or to clients"
-                advice = certificate_expiry.advise_etcd_renewal(case, member.name, path, files[path])
+                advice = certificates.advise_etcd_renewal(case, member.name, path, files[path])
                 yield Finding("certificate", "WARN", problem, evidence, advice).name_member(member.name)
 
 
@@ -224,7 +228,7 @@ def diagnose_restore_proofs(case: DiagnosisContext) -> Iterator[Finding]:
 
 
 FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
-    timeouts.diagnose_timeouts,
+    silent_nodes.diagnose_timeouts,
     quorum.diagnose_missing_mounts,
     quorum.diagnose_outage_causes,
     quorum.diagnose_impostor,
@@ -259,7 +263,7 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
 )
 
 ADVICE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
-    certificate_expiry.diagnose_certificate_expiry,
+    certificates.diagnose_certificate_expiry,
     cluster_size.diagnose_latency,
     cluster_size.diagnose_fragmentation,
     versions.diagnose_old_versions,
@@ -351,3 +355,51 @@ def collect_advice(case: DiagnosisContext) -> tuple[Finding, ...]:
     return merge_findings(
         [replace_refused_finding_advice(case.settings, each) for each in attach_remedies(members, found)]
     )
+
+
+# Merge equal findings about several members into one.
+
+
+def merge_findings(findings: Iterable[Finding], causes: Sequence[OutageCause] = ()) -> tuple[Finding, ...]:
+    """Merge findings, in the order of the first of each kind. The first member's command names the others."""
+    groups: dict[object, list[Finding]] = {}
+    for number, finding in enumerate(findings):
+        alike = (finding.id, finding.level, finding.problem, finding.evidence) if finding.problem else number
+        groups.setdefault(alike, []).append(replace(finding, ways=merge_options(finding.ways, causes)))
+    return tuple(map(merge_finding_group, groups.values()))
+
+
+def merge_finding_group(group: list[Finding]) -> Finding:
+    first, names = group[0], [each.member for each in group]
+    if len(group) == 1:
+        return first
+    is_same_advice = len({each.advice for each in group}) == 1
+    advice = first.advice if is_same_advice else add_other_members(first.advice, names[1:])
+    return replace(first, message=f"{', '.join(names)}: {first.problem}", advice=advice, member="", problem="")
+
+
+def merge_options(ways: Iterable[RecoveryOption], causes: Sequence[OutageCause]) -> tuple[RecoveryOption, ...]:
+    """Merge the options that remove the same one of `causes` at several members."""
+    # The command of an option is left out, because it is replaced if a gate would refuse it.
+    cause_by_way = {replace(offer_cause_removal(each), command=""): each for each in causes}
+    groups: dict[object, list[tuple[RecoveryOption, OutageCause | None]]] = {}
+    for number, way in enumerate(ways):
+        cause = cause_by_way.get(replace(way, command="")) if not way.source else None
+        groups.setdefault((cause.what, way.loses) if cause else number, []).append((way, cause))
+    return tuple(map(merge_option_group, groups.values()))
+
+
+def merge_option_group(group: list[tuple[RecoveryOption, OutageCause | None]]) -> RecoveryOption:
+    (first, cause), names = group[0], [way.member for way, _ in group]
+    if cause is None or len(group) == 1:
+        return first
+    what = offer_cause_removal(replace(cause, member=", ".join(names))).what
+    return replace(first, what=what, command=str(add_other_members(first.advice, names[1:])))
+
+
+def add_other_members(advice: Advice, others: list[str]) -> Advice:
+    """Name the other members at the end of the line, or before a second command that ends it."""
+    if advice.then:
+        return advice.with_comment(f"the same on {', '.join(others)}; {advice.comment}", advice.then)
+    comments = filter(None, (advice.format_comment(), f"the same on {', '.join(others)}"))
+    return advice.with_comment("; ".join(comments))

@@ -1,16 +1,16 @@
 """Recognize processes that are just starting. Nothing has to be mended then, and a freeze would do harm."""
 
-from quorate.advice import Advice, advise
 from quorate.cluster.control_plane import find_stopped_kubelets
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer, Unreachable
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import find_damage_message
-from quorate.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer, Unreachable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.api_health import ApiHealth, LeaderLease
-from quorate.node.controllers.controller_leases import LeaderElection, list_leader_elections
+from quorate.node.controllers import LeaderElection, list_leader_elections
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.supervision.log_errors import reports_failure
 from quorate.node.supervision.supervised_processes import get_process

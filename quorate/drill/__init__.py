@@ -1,1 +1,1 @@
-"""The targets, checks and verdict of a drill."""
+"""The runbooks `drill` and `prove`: scenarios, faults, targets, checks and the verdict."""

@@ -3,20 +3,20 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from quorate.advice import NO_ADVICE, advise
 from quorate.backup.request import BackupRequest, build_backup_request
+from quorate.common.advice import NO_ADVICE, advise
+from quorate.common.errors import BadInput, Refusal
 from quorate.drill.own_checks import OwnChecks
+from quorate.drill.prove import ProveRequest, advise_sandbox, build_prove_request
+from quorate.drill.runbook import DrillRequest
+from quorate.drill.scenario import Scenario
 from quorate.engine.operation import OperationRequest, build_operation_request
 from quorate.engine.options import RestoreOptions
-from quorate.errors import BadInput, Refusal
 from quorate.inventory.drill_policy import NO_DRILLS
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
 from quorate.inventory.stores import Store
-from quorate.restore.untried_distributions import list_drill_overrides
-from quorate.runbooks.drill import DrillRequest
-from quorate.runbooks.prove import ProveRequest, advise_sandbox, build_prove_request
-from quorate.scenario.fields import Scenario
+from quorate.restore.distributions import list_drill_overrides
 
 
 def build_drill_request(

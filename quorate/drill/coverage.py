@@ -5,12 +5,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from quorate.runbook import DrillVerdict
-from quorate.text.age import format_age
+from quorate.common.quantities import format_age
+from quorate.monitoring.metrics import MetricSample
+from quorate.runbooks.row import DrillVerdict
 
-if TYPE_CHECKING:  # it would delay the overview of a large fleet
+if TYPE_CHECKING:
     from quorate.inventory.models import Inventory
     from quorate.monitoring.metrics import RunOutcome
+
 
 PASSING_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)
 
@@ -101,3 +103,22 @@ def select_drill_runs(runs: Iterable[RunOutcome]) -> Iterator[DrillRun]:
         if run.scenario:
             at = datetime.fromtimestamp(run.began, UTC)
             yield DrillRun(run.cluster, run.scenario, run.operation, run.result, at, run.rto_s)
+
+
+# The metrics about which drills have run and which are due.
+
+
+def sample_drill_coverage(rows: Iterable[DrillCoverage]) -> Iterator[MetricSample]:
+    for each in rows:
+        labels = (each.cluster, each.scenario)
+        result = -1.0 if each.held is None else float(each.verdict in PASSING_VERDICTS)
+        yield MetricSample("quorate_drill_last_result", labels, result)
+        yield MetricSample(
+            "quorate_drill_last_timestamp_seconds", labels, each.held.timestamp() if each.held else 0.0
+        )
+        if each.within_s:
+            yield MetricSample(
+                "quorate_drill_due_timestamp_seconds", labels, each.due.timestamp() if each.due else 0.0
+            )
+        if each.rto_s is not None:
+            yield MetricSample("quorate_drill_rto_seconds", labels, each.rto_s)

@@ -5,10 +5,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.drill.outage import Span
+from quorate.drill.scenario import Scenario, Stage
 from quorate.engine.recovery_times import CHECK_VERB, Check, OutageGap, ProbeResult
 from quorate.inventory.drill_policy import BUILT_IN_CHECKS, NO_DRILLS, CheckGap
 from quorate.inventory.models import Cluster
-from quorate.scenario.fields import Scenario, Stage
 
 PASSES = "it passes"
 

@@ -4,10 +4,21 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from quorate.advice import advise
 from quorate.backup.bundle import PKI_DIRECTORIES, list_flag_paths
+from quorate.common.advice import advise
+from quorate.common.errors import Refusal
+from quorate.drill.faults import (
+    DRILL_OPERATION,
+    TIMER_MARGIN_S,
+    HiddenFiles,
+    NetworkCut,
+    RebootedMachine,
+    StoppedProcess,
+    WipedMember,
+)
+from quorate.drill.runbook import AppliedFault, DrillRequest, DrillSituation, FaultInput
+from quorate.drill.scenario import Fault, Stage
 from quorate.engine.recovery_times import Check, select_failed_checks
-from quorate.errors import Refusal
 from quorate.etcd.members import EtcdStatus, compute_quorum
 from quorate.etcd.membership import get_member_list
 from quorate.inventory.drill_policy import BUILT_IN_CHECKS
@@ -17,17 +28,6 @@ from quorate.node.data.data_directory import NodeClaim
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.remote.command import build_node
-from quorate.runbooks.drill import AppliedFault, DrillRequest, DrillSituation, FaultInput
-from quorate.scenario.fault import (
-    DRILL_OPERATION,
-    TIMER_MARGIN_S,
-    HiddenFiles,
-    NetworkCut,
-    StoppedProcess,
-    WipedMember,
-)
-from quorate.scenario.fields import Fault, Stage
-from quorate.scenario.reboot import RebootedMachine
 
 PKI_PREFIX = f"{PKI_DIRECTORIES[0]}/"
 UNREACHABLE_ENDPOINT = "127.0.0.1:9"  # the discard port: no connection is accepted there

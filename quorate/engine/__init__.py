@@ -1,1 +1,1 @@
-"""The parts of every operation: request, options, plan, digest, gates, approval, results, records and adoption."""
+"""The parts of every operation: request, options, plan, digest, gates, approval, results and records."""

@@ -1,23 +1,26 @@
-"""Approvals: who may approve a plan, which bytes they sign, and whether an approval counts."""
+"""The decisions of people: who may approve a plan and whether that counts, a choice at a hold, and a cancel."""
 
 import re
 from dataclasses import dataclass, replace
 
-from quorate.advice import NO_ADVICE, Advice
-from quorate.audit import SignedApproval
-from quorate.engine.operation import AwaitedApproval, GivenApproval, find_approval_refusal
-from quorate.errors import NotApproved, Refusal
-from quorate.inventory.people import Approval
-from quorate.ssh_signatures import SshSignature, format_fingerprint, format_signature
-from quorate.text.actor_names import (
+from quorate.common.actor_names import (
     NOT_VERIFIED,
     Actor,
     find_account_refusal,
     is_same_person,
     warn_of_unlisted_requester,
 )
-from quorate.text.released_strings import APPROVED, BREAK_GLASS, RecordedDecision, format_decision, parse_actor
-from quorate.text.times import format_iso_time
+from quorate.common.advice import NO_ADVICE, Advice
+from quorate.common.audit import SignedApproval
+from quorate.common.errors import NotApproved, Refusal
+from quorate.common.released_strings import APPROVED, BREAK_GLASS, RecordedDecision, format_decision, parse_actor
+from quorate.common.ssh_signatures import SshSignature, format_fingerprint, format_signature
+from quorate.common.times import format_iso_time
+from quorate.engine.operation import AwaitedApproval, GivenApproval, Hold, find_approval_refusal
+from quorate.engine.plan import HoldChoice
+from quorate.inventory.policies import Approval
+
+# Approvals: who may approve a plan, which bytes they sign, and whether an approval counts.
 
 APPROVAL_NAMESPACE = "quorate-approve"
 
@@ -155,3 +158,38 @@ def check_passkey_origin(signature: SshSignature, console_origin: str) -> None:
         raise NotApproved("it is signed with a passkey, but the inventory has no console")
     if signature.browser and (origin := signature.browser.plain_origin) != console_origin:
         raise NotApproved(f"the passkey has signed on {origin}, not on {console_origin}")
+
+
+# A person's decision about an operation that has begun: a choice at a hold, or a cancel.
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """One decision, as the audit trail records it."""
+
+    operation: str
+    cluster: str
+    verb: str  # `cancel`, or a `HoldChoice`
+    actor: str
+    login: str  # how the actor had logged in to the console; "" at a terminal
+    at: float  # when the operation accepted it
+    arguments: tuple[str, ...] = ()
+
+
+def build_reason_option(reason: str) -> tuple[str, ...]:
+    return ("--reason", reason) if reason else ()
+
+
+def describe_consequence(choice: HoldChoice, hold: Hold) -> str:
+    """Say what follows from a choice. The terminal and the console show the same words."""
+    match choice:
+        case HoldChoice.RETRY if hold.is_undoing:
+            return "Quorate tries the undo of this step again, and then undoes the earlier steps."
+        case HoldChoice.RETRY:
+            return "Quorate runs the step again, and continues. If the step fails again, the operation is held again."
+        case HoldChoice.SKIP:
+            return "Quorate continues without this step. What the step has not done is left to you."
+        case HoldChoice.ROLLBACK:
+            return "Quorate undoes every step. The cluster returns to its earlier state, with the faults it had then."
+        case HoldChoice.ABORT:
+            return "Quorate ends the operation and undoes nothing. Nodes stay claimed; what is stopped stays stopped."

@@ -6,36 +6,192 @@ The digest covers the approvers' keys, so an edit of the inventory cannot make s
 import hashlib
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, Literal
+from urllib.parse import urlsplit
 
-from quorate.audit import canonical_json
 from quorate.backup.snapshot_file import SnapshotFile
 from quorate.cluster.data_source import MemberSource
+from quorate.common.audit import canonical_json
+from quorate.common.digest_fields import Added, Coverage, InnerFields, NotApproved, dump_covered_fields
+from quorate.common.released_strings import encode_step_title
+from quorate.common.ssh_signatures import Signer
 from quorate.continuous.changes import Moment
-from quorate.digest_fields import Added, Coverage, InnerFields, NotApproved, dump_covered_fields
-from quorate.engine.first_member import FirstMember
-from quorate.engine.reversion import Reversion
-from quorate.engine.site_move import SiteMove
-from quorate.engine.step_detail import StepDetail
-from quorate.engine.undeletion import Undeletion
+from quorate.engine.undeletion import Reversion, Undeletion
 from quorate.etcd.members import EtcdTarget
+from quorate.inventory.same_cluster import is_loopback
 from quorate.inventory.stores import Store
-from quorate.node.controllers.controller_leases import LeaderElection
+from quorate.node.controllers import LeaderElection
 from quorate.node.data.data_directory import DataDir, NodeClaim
 from quorate.node.facts.file_listing import TextSearch
-from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.facts.needed_programs import StoredTool
+from quorate.node.firewall.api_drain import ApiDrain
 from quorate.node.firewall.block_removed import BlockedAddresses
-from quorate.node.firewall.client_firewall import ClientFirewall
-from quorate.node.firewall.peer_firewall import PeerFirewall
-from quorate.node.join.member_join import JoiningEtcd
-from quorate.node.join.member_rejoin import JoinFile
+from quorate.node.firewall.client_firewall import ClientFirewall, PeerFirewall
+from quorate.node.flags.flag_edit import SettingsEdit
+from quorate.node.join.kubeadm_join import JoinSettings
+from quorate.node.join.member_join import JoinFile, JoiningEtcd
+from quorate.node.programs.etcd_release import EtcdRelease
 from quorate.node.programs.restore_tool import ImagePrograms, UploadedTool
 from quorate.node.supervision.supervised_processes import SupervisedProcess
-from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal
+from quorate.node.tls.leaf_files import OtherEtcd
+from quorate.node.tls.leaf_renewal import AuthorityKey, AuthorityPlaces, LeafRenewal
 from quorate.remote.command import Node
-from quorate.runbook import Abilities
-from quorate.runbook_table import get_abilities
-from quorate.ssh_signatures import Signer
-from quorate.text.released_strings import encode_step_title
+from quorate.runbooks.row import Abilities
+from quorate.runbooks.table import get_abilities
+
+# What a step of rolling work does, beyond its verb and its member. It is approved with the plan.
+
+
+@dataclass(frozen=True, slots=True)
+class FormerAddress:
+    """Where a member is before it gets the addresses of the inventory."""
+
+    member: str
+    peer_urls: tuple[str, ...] = ()
+    client_url: str = ""  # "" if it already answers at the new one
+
+
+@dataclass(frozen=True, slots=True)
+class StepDetail:
+    """Each step has only the fields that it needs."""
+
+    serving: tuple[str, ...] = ()  # the voters that have to serve before the step
+    member_id: str = ""  # that is removed or updated
+    joiner: JoiningEtcd | None = None
+    restarts: tuple[str, ...] = ()  # roles of the processes on the member's node, in this order
+    edit: SettingsEdit | None = None  # of the first of them
+    moved: FormerAddress | None = None
+    release: EtcdRelease | None = None
+    authority: AuthorityPlaces | None = None
+    urls: tuple[str, ...] = ()  # of members: to dial, or to record for kubeadm
+    drains: Added[tuple[ApiDrain, ...]] = ()  # API servers that use other members during the step
+    join: Added[JoinSettings | None] = None  # of a node that kubeadm joins
+    # Differences between a new node and the present ones that a person has accepted.
+    accepted: Added[tuple[str, ...]] = ()
+    other_etcds: Added[tuple[OtherEtcd, ...]] = ()  # on all nodes; each restarts after the member beside it
+
+
+# The part of a plan that starts one member first, and lets the others join it.
+
+
+@dataclass(frozen=True, slots=True)
+class WaitingNode:
+    """A node that stays fenced and without data until its member joins."""
+
+    member: str
+    joiner: JoiningEtcd  # it names all members; a step drops those that the cluster does not have then
+    blocked: BlockedAddresses  # on the other nodes, if a person skips its join
+    client_urls: tuple[str, ...]  # they then leave --etcd-servers
+
+
+@dataclass(frozen=True, slots=True)
+class FirstMember:
+    """The member that serves first, and the others in the order of their joins."""
+
+    member: str
+    waiting: tuple[WaitingNode, ...]
+    api_nodes: tuple[str, ...] = ()  # whose API server names the first member by an address that others reach too
+
+    @property
+    def early_nodes(self) -> tuple[str, ...]:
+        """The nodes whose control plane starts before any join."""
+        return tuple(dict.fromkeys((self.member, *self.api_nodes)))
+
+    def get_waiting(self, member: str) -> WaitingNode:
+        return next(each for each in self.waiting if each.member == member)
+
+
+@dataclass(frozen=True, slots=True)
+class LastAnswer:
+    """The last answer of the member whose data is restored."""
+
+    revision: int
+    applied_index: int
+    keys: int | None = None  # their number at that revision; None if they were not counted
+
+
+def format_skip_file(member: str) -> str:
+    """Name the file that tells an adoption of a skipped join. It holds the member's name."""
+    return f"skipped-{member}"
+
+
+# The part of a node's plan that only a restore onto new machines has.
+
+
+@dataclass(frozen=True, slots=True)
+class SiteMachine:
+    """A member of the lost cluster or of the new one, with its names and addresses."""
+
+    name: str
+    host: str
+    peer_urls: tuple[str, ...]
+    client_urls: tuple[str, ...]
+    node_name: str = ""  # of a new machine: the name under which its kubelet registers
+    template: str = ""  # of a new machine: the old member whose files it gets
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """The names and addresses at which others reach it; those of its clients come first."""
+        hosts = (*(urlsplit(url).hostname or "" for url in self.client_urls + self.peer_urls), self.host)
+        return tuple(dict.fromkeys(each for each in hosts if not is_loopback(each)))
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Everything that a certificate or a Node may call it."""
+        return tuple(dict.fromkeys(filter(None, (self.name, self.node_name, *self.hosts))))
+
+
+@dataclass(frozen=True, slots=True)
+class SiteMove:
+    """The machines before and after, and what one node gets beside its files."""
+
+    old: tuple[SiteMachine, ...]
+    new: tuple[SiteMachine, ...]
+    authority: tuple[str, ...] = ()  # references to the certificate and the key in `etcd.authority`
+    # They stay stopped until a thaw.
+    controllers: Annotated[tuple[SupervisedProcess, ...], InnerFields(Coverage.ALWAYS, "moved_root")] = ()
+    enables: tuple[str, ...] = ()  # units that start at boot on the old machine, and not yet on this one
+    has_kubelet: bool = False
+    # The fields below are only for a distribution, whose one process runs etcd and the controllers.
+    held: Added[tuple[str, ...]] = ()  # the controllers that its settings switch off until a thaw
+    # Missing credentials of Quorate: the reference, and the server's file.
+    fetches: Added[tuple[tuple[str, str], ...]] = ()
+    # Paths that do not exist yet, that the server writes, and that an undo removes.
+    leftovers: Added[tuple[str, ...]] = ()
+    # The fields below are only for a cluster with a load balancer or a virtual IP.
+    endpoint: Added[tuple[str, ...]] = ()  # its old host and its new one, if it changes
+    endpoint_pods: Added[tuple[str, ...]] = ()  # the manifests that serve it, which the restore starts
+    endpoint_url: Added[str] = ""  # at which they answer then
+
+    @property
+    def stopped_controllers(self) -> tuple[str, ...]:
+        return (*(each.unit for each in self.controllers), *self.held)
+
+    def get_new_machine(self, name: str) -> SiteMachine:
+        return next(each for each in self.new if each.name == name)
+
+    def find_successor(self, old: SiteMachine, own: SiteMachine) -> SiteMachine:
+        """Return the machine that takes the place of an old one in the files of `own`; `own` if none does.
+
+        If the backup lacks the files of some old machines, several new ones have the same template. The further ones
+        take the places of those old machines.
+        """
+        successors = {each.template: each for each in reversed((own, *self.new))}
+        further = [each for each in self.new if each not in successors.values()]
+        vacant = [each.name for each in self.old if each.name not in successors]
+        return (successors | dict(zip(vacant, further, strict=False))).get(old.name, own)
+
+    def list_added_machines(self) -> tuple[SiteMachine, ...]:
+        """List the new machines that take the place of no old one in the files of the others."""
+        successors = [self.find_successor(old, self.new[0]) for old in self.old]
+        return tuple(each for each in self.new if each not in successors)
+
+    def list_former_names(self) -> tuple[str, ...]:
+        """List the names and addresses that only the old machines have."""
+        present = {name for each in self.new for name in each.names}
+        return tuple(sorted({name for each in self.old for name in each.names} - present))
+
+
+# The part of a plan that is approved by its digest: steps, snapshot and the plan of each node.
 
 # `source`: the member whose data is restored; `rehearsal`: the member on whose node staged data is tried; `member`:
 # the member that is replaced; `first`: the member that serves first, or the control planes that reach it.

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from quorate.comparison.announcements import Announcement
-from quorate.comparison.observations import Kind, Look
+from quorate.cluster.comparison.observations import Kind, Look
+from quorate.cluster.comparison.regressions import Announcement
 from quorate.engine.plan import Plan
 from quorate.inventory.models import Cluster
-from quorate.kubernetes.kubeadm_fields import REPOSITORY_FIELD, SERVER_LIST_FIELDS
+from quorate.kubernetes.kubeadm import REPOSITORY_FIELD, SERVER_LIST_FIELDS
 
 LOOK_S = 30.0  # what has not answered by then is unknown
 SETTLE_S = 15.0  # for what seems worse to recover by itself

@@ -8,7 +8,10 @@ from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, SchemaSerializer, core_schema
 
 from quorate.backup.request import BackupRequest, build_backup_request
-from quorate.comparison.descriptions import Regression
+from quorate.cluster.comparison.regressions import Regression
+from quorate.common.actor_names import is_same_person
+from quorate.common.released_strings import reword_step_title
+from quorate.common.ssh_signatures import Signer
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.approved_plan import ApprovedPlan
@@ -19,17 +22,13 @@ from quorate.engine.options import (
     build_options,
 )
 from quorate.engine.plan import HoldChoice, Plan
-from quorate.engine.reversion import Reversion, RevertedItems
-from quorate.engine.undeletion import UndeleteChoice, UndeletedObjects
+from quorate.engine.undeletion import Reversion, RevertedItems, UndeleteChoice, UndeletedObjects
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.machines import Authority, Ssh
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.stores import Store
-from quorate.runbook_table import NODE_COMMANDS
-from quorate.ssh_signatures import Signer
-from quorate.text.actor_names import is_same_person
-from quorate.text.released_strings import reword_step_title
+from quorate.runbooks.table import NODE_COMMANDS
 
 SIGNATURE_MAX = 8192
 DIGEST_LENGTH = 64

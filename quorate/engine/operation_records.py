@@ -8,18 +8,18 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.audit import canonical_json
 from quorate.backup.catalogue import is_restore_outcome, load_manifests
 from quorate.cluster.state import Lineage
+from quorate.common.audit import canonical_json
+from quorate.common.errors import Archived
+from quorate.common.input_files import join_chunks
+from quorate.common.operation_ids import parse_operation_time
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.record_layout import OUTCOME_KEY, get_record_directory
-from quorate.errors import Archived
 from quorate.inventory.stores import Store
-from quorate.operation_ids import parse_operation_time
 from quorate.ports import ObjectStore
-from quorate.runbook import Outcome
-from quorate.size_limits import join_chunks
+from quorate.runbooks.row import Outcome
 
 PLANNING_S = 86400.0  # a restore chooses its snapshot after it has got its id, and clocks differ
 RECORD_BYTES_MAX = 64 << 20  # a plan or an outcome travels in a payload of Temporal, which has 2 MiB

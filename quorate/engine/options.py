@@ -10,11 +10,10 @@ from quorate.backup.catalogue import LATEST
 from quorate.backup.snapshot_file import FileLocation, parse_file_location
 from quorate.continuous.changes import Moment
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.engine.reversion import Reversion
-from quorate.engine.undeletion import UndeleteChoice
+from quorate.engine.undeletion import Reversion, UndeleteChoice
 from quorate.inventory.machines import Authority
-from quorate.runbook import Runbook
-from quorate.runbook_table import find_runbook
+from quorate.runbooks.row import Runbook
+from quorate.runbooks.table import find_runbook
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,19 +6,25 @@ from enum import StrEnum
 from itertools import dropwhile, takewhile
 from urllib.parse import urlsplit
 
+from quorate.cluster.comparison.regressions import Announcement
 from quorate.cluster.data_source import MemberSource
-from quorate.comparison.announcements import Announcement
-from quorate.database.wal import LogPosition
-from quorate.engine.approved_plan import ApprovedPlan, MemberReplacement, NodePlan, SnapshotRef, Step
-from quorate.engine.first_member import LastAnswer
+from quorate.common.link import Link
+from quorate.common.released_strings import parse_loss_extent
+from quorate.engine.approved_plan import (
+    ApprovedPlan,
+    LastAnswer,
+    MemberReplacement,
+    NodePlan,
+    SnapshotRef,
+    Step,
+    StepDetail,
+)
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.engine.step_detail import StepDetail
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.undeletion import Untouched
 from quorate.etcd.data_loss import LossAccount, WriteLoss
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import EtcdTarget
-from quorate.link import Link
-from quorate.text.released_strings import parse_loss_extent
 
 SLOW_DISK_S_PER_GIB = 300.0  # to read a database, or to copy and replay it
 

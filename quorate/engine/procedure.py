@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
-from quorate.runbook import Runbook
+from quorate.runbooks.row import Runbook
 
 if TYPE_CHECKING:  # `quorate backup` reads this file, and needs nothing of these
     from quorate.engine.approved_plan import Step

@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING
 
-from quorate.errors import Corrupt
-from quorate.size_limits import describe_excess
+from quorate.common.errors import Corrupt
+from quorate.common.input_files import describe_excess
 
 if TYPE_CHECKING:  # commands that read a record start without it
     from quorate.ports import ObjectStore

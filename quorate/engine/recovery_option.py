@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
-from quorate.advice import Advice, decode_advice
+from quorate.common.advice import Advice, decode_advice
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
 
 NO_LOSS = "nothing"

@@ -3,10 +3,16 @@
 from dataclasses import dataclass, field, replace
 
 from quorate.cluster.data_source import BARE, STAGED, MemberSource
-from quorate.database.wal import LogPosition
-from quorate.engine.approved_plan import BundleRef, MemberReplacement, MomentSource, NodePlan, SnapshotRef
-from quorate.engine.first_member import LastAnswer
-from quorate.engine.step_detail import StepDetail
+from quorate.engine.approved_plan import (
+    BundleRef,
+    LastAnswer,
+    MemberReplacement,
+    MomentSource,
+    NodePlan,
+    SnapshotRef,
+    StepDetail,
+)
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
@@ -19,9 +25,8 @@ from quorate.node.leftovers import LeftoverRemoval, list_live_paths
 from quorate.node.missing_files import MissingFiles
 from quorate.node.programs.restore_tool import IMAGE_ETCD, ImagePrograms, UploadedTool
 from quorate.node.programs.temporary_etcd import DataReplay
-from quorate.node.supervision.freeze_note import FreezeNote
-from quorate.node.supervision.kubelet_restart import KubeletRestart
-from quorate.node.supervision.supervised_processes import NodeServices
+from quorate.node.supervision.process_restart import KubeletRestart
+from quorate.node.supervision.supervised_processes import FreezeNote, NodeServices
 from quorate.node.tls.leaf_renewal import NodeRenewals
 
 

@@ -7,13 +7,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass, fields
 from typing import Self
 
-from quorate.converge import Receipt
-from quorate.engine.approved_plan import SnapshotRef
-from quorate.engine.first_member import LastAnswer
+from quorate.common.converge import Receipt
+from quorate.common.released_strings import decode_facts, encode_facts
+from quorate.engine.approved_plan import LastAnswer, SnapshotRef
 from quorate.engine.operation_records import get_type_adapter
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
-from quorate.text.released_strings import decode_facts, encode_facts
 
 
 @dataclass(frozen=True)

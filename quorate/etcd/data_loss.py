@@ -6,9 +6,9 @@ etcd records no times. So both ends are known only within bounds, from the revis
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
+from quorate.common.quantities import format_age, format_age_limit
+from quorate.common.released_strings import format_write_loss
 from quorate.etcd.revision_clock import NO_QUORUM, SAMPLE_EVERY_S, RevisionSample
-from quorate.text.age import format_age, format_age_limit
-from quorate.text.released_strings import format_write_loss
 
 STOP_VALID_S = 3 * SAMPLE_EVERY_S  # after so long without a look, the cluster may have served again
 CLOCK_ERROR_S = 5.0  # a beginning that lies further ahead was dated by a clock that was wrong

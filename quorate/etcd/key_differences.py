@@ -5,8 +5,17 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from quorate.etcd.own_keys import OWN_PREFIX
-from quorate.kubernetes.storage_names import KUBEADM_CONFIG_KEY, OTHER_KINDS, REGISTRY_PREFIX, rank_kind
+from quorate.common.quantities import format_count
+from quorate.etcd.routine_keys import KUBERNETES_KEY, OWN_PREFIX
+from quorate.kubernetes.kinds import (
+    KUBEADM_CONFIG_KEY,
+    OTHER_KINDS,
+    REGISTRY_PREFIX,
+    ROUTINE_KINDS,
+    name_object,
+    name_resource,
+    rank_kind,
+)
 
 KEYS_MAX = 500_000
 PAGE_KEYS = 10_000
@@ -105,3 +114,52 @@ def encode_key_listing(keys: Iterable[KeyRecord]) -> Iterator[bytes]:
 
 def parse_key_listing(text: bytes) -> dict[str, int]:
     return {name: revision for revision, name in map(json.loads, io.BytesIO(text))}
+
+
+# Describe for people what a restore has changed: workloads first, in Kubernetes' names, routine records last.
+
+
+@dataclass(frozen=True, slots=True)
+class DescribedDifference:
+    """One kind, and a phrase for each way in which it changed, such as `2 removed: shop/web, shop/db`."""
+
+    subject: str
+    changes: tuple[str, ...]
+
+
+def describe_changed_kinds(differences: Iterable[KeyDifference]) -> list[DescribedDifference]:
+    """Describe every kind but the routine ones, the most important first."""
+    return [
+        DescribedDifference(name_subject(each), tuple(describe_changes(each)))
+        for each in sorted(differences, key=lambda each: (not each.names, rank_difference(each)))
+        if not is_routine(each)
+    ]
+
+
+def summarize_routine_changes(differences: Iterable[KeyDifference]) -> str:
+    """Sum up events, leases and the like in one sentence. It is empty if none of them changed."""
+    count = sum(each.gone + each.back + each.older for each in differences if is_routine(each))
+    records = format_count(count, "routine record")
+    return f"{records} of Kubernetes, such as events and leases, also changed" if count else ""
+
+
+def is_routine(difference: KeyDifference) -> bool:
+    return difference.kind in (ROUTINE_KINDS if difference.in_kubernetes else (KUBERNETES_KEY,))
+
+
+def name_subject(difference: KeyDifference) -> str:
+    if difference.in_kubernetes:
+        return name_resource(difference.kind)
+    return f"keys in {difference.kind}" if difference.names else difference.kind
+
+
+def describe_changes(difference: KeyDifference) -> Iterator[str]:
+    for sign, count, verb in (
+        ("-", difference.gone, "removed"),
+        ("+", difference.back, "brought back"),
+        ("<", difference.older, "reverted"),
+    ):
+        names = [name_object(difference.kind, name[1:]) for name in difference.names if name.startswith(sign)]
+        more = f" and {count - len(names)} more" if count > len(names) else ""
+        if count:
+            yield f"{count} {verb}: {', '.join(names)}{more}" if names else f"{count} {verb}"

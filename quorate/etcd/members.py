@@ -4,9 +4,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha1
 
-from quorate.digest_fields import Added, NotApproved
-from quorate.errors import Denied, NoAnswer
-from quorate.inventory.distribution_files import locate_files
+from quorate.common.digest_fields import Added, NotApproved
+from quorate.common.errors import Denied, NoAnswer
+from quorate.inventory.distributions import locate_files
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.remote.command import Node, build_node

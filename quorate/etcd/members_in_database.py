@@ -1,13 +1,23 @@
-"""Read the members of a cluster from a stopped member's database, for `quorate init` when no member answers."""
+"""Read from a database or a snapshot which cluster and which members it is from."""
 
 import json
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from quorate.database.bbolt import BRANCH_ELEMENT, BRANCH_PAGE, PAGE_HEADER, read_element_table, read_leaf_elements
-from quorate.database.last_revision import ReadAt, find_last_revision, read_bucket_page, read_buckets
-from quorate.errors import Corrupt
+from quorate.common.errors import Corrupt
+from quorate.etcd.database.bbolt import (
+    BRANCH_ELEMENT,
+    BRANCH_PAGE,
+    PAGE_HEADER,
+    read_element_table,
+    read_leaf_elements,
+)
+from quorate.etcd.database.last_revision import ReadAt, find_last_revision, read_bucket_page, read_buckets
+from quorate.etcd.database.tree_reader import TreeReader
 from quorate.etcd.members import ListedMember
+
+# Read the members of a cluster from a stopped member's database, for `quorate init` when no member answers.
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,4 +65,29 @@ def _parse_member(text: bytes) -> ListedMember:
         peer_urls=tuple(found["peerURLs"]),
         client_urls=tuple(found.get("clientURLs") or ()),
         learner=bool(found.get("isLearner")),
+    )
+
+
+# Read what a snapshot tells about the cluster that it is from.
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotOrigin:
+    """The members, the minor version of the cluster, and whether clients had to log in. What is missing is empty."""
+
+    members: tuple[ListedMember, ...]
+    version: str
+    auth: bool
+
+
+def read_snapshot_origin(read: ReadAt) -> SnapshotOrigin:
+    """Read the small buckets; Corrupt if one is damaged. Source in etcd: server/storage/schema/bucket.go."""
+    tree = TreeReader(read)
+    buckets = tree.read_buckets()
+    cluster, auth = (tree.read_elements(buckets[name]) if name in buckets else {} for name in (b"cluster", b"auth"))
+    version = re.match(rb"3\.[0-9]{1,3}(?=\.)", cluster.get(b"clusterVersion", b""))
+    return SnapshotOrigin(
+        members=read_members(read) if b"members" in buckets else (),
+        version=version[0].decode() if version else "",
+        auth=auth.get(b"authEnabled") == b"\1",
     )

@@ -1,11 +1,13 @@
-"""Members and votes of a cluster, and what is left without one member."""
+"""Members and votes of a cluster: what is left without one, who leads, and when work may go on to the next."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember, MemberStatuses, compute_quorum
+
+# Members and votes of a cluster, and what is left without one member.
 
 UNKNOWN_MEMBER_ID = "0"  # reported by etcd 3.5 if it does not know which member is corrupt
 LAG_ENTRIES_MAX = 5000  # etcd itself refuses writes if it has so many entries to apply
@@ -157,3 +159,73 @@ def is_healthy_voter(status: EtcdStatus | NoAnswer, leader: EtcdStatus) -> bool:
         and not (status.learner or is_corrupt(status))
         and leader.raft_index - status.raft_applied < LAG_ENTRIES_MAX
     )
+
+
+# Who leads while a member is blocked or restarted: without an answering leader nobody writes.
+
+
+def choose_successor(seen: Mapping[str, EtcdStatus], name: str, done: Collection[str] = ()) -> str:
+    """Choose the voter that leads instead of `name`; "" if there is no other.
+
+    One that is done already comes first, since it will not be blocked again. Then the one that lags least.
+    """
+    others = {
+        other: each for other, each in seen.items() if other != name and each.leader and not each.learner
+    }  # one that knows no leader may be cut off
+    return min(others, key=lambda other: (other not in done, -others[other].raft_applied, other), default="")
+
+
+# Whether a cluster is ready for work on its next member: the one before has to be back first.
+
+SETTLED_S = 10.0  # how long all has to be well; etcd itself counts a peer as connected only after 5 s
+LAG_MAX = 1000  # log entries: a member applies them in a moment
+SHRINKING_PART = 0.01  # of the data, between two looks: a compaction removes revisions
+SHRINKING_BYTES_MIN = 256 << 10  # the size in use goes up and down by some pages with every write
+
+
+@dataclass(frozen=True, slots=True)
+class MemberReading:
+    """What one member answered at one moment. `unread` says why a linearizable read through it failed."""
+
+    status: EtcdStatus | NoAnswer
+    unread: str = ""
+    defragmenting: bool = False
+    quota_bytes: int = 0  # of its database; 0 = unknown
+
+
+def find_unrest(now: Mapping[str, MemberReading], before: Mapping[str, MemberReading]) -> str:
+    """Say why the next member has to wait; "" if every member serves, with one leader, and none has work to do."""
+    return next(_list_unrest(now, get_statuses(now), get_statuses(before)), "")
+
+
+def _list_unrest(
+    now: Mapping[str, MemberReading], seen: Mapping[str, EtcdStatus], before: Mapping[str, EtcdStatus]
+) -> Iterator[str]:
+    for name, each in now.items():
+        if each.defragmenting:
+            yield f"{name} is being defragmented"
+        if isinstance(each.status, NoAnswer):
+            yield f"{name} does not answer: {each.status}"
+        if each.unread:
+            yield f"no linearizable read through {name}: {each.unread}"
+    if len({each.cluster_id for each in seen.values()}) > 1:
+        yield "the members are in different clusters"
+    if len(leaders := {each.leader for each in seen.values()}) > 1 or "" in leaders:
+        yield "the members do not agree on a leader"
+    furthest = max((each.raft_applied for each in seen.values()), default=0)
+    for name, status in seen.items():
+        if furthest - status.raft_applied > LAG_MAX:
+            yield f"{name} is {furthest - status.raft_applied} log entries behind"
+        if name in before and is_shrinking(before[name], status):
+            yield f"{name} still removes compacted revisions"
+
+
+def is_shrinking(before: EtcdStatus, now: EtcdStatus) -> bool:
+    return before.db_in_use_bytes - now.db_in_use_bytes > max(
+        SHRINKING_PART * before.db_in_use_bytes, SHRINKING_BYTES_MIN
+    )
+
+
+def get_statuses(readings: Mapping[str, MemberReading]) -> dict[str, EtcdStatus]:
+    """Return the members that answered."""
+    return {name: each.status for name, each in readings.items() if isinstance(each.status, EtcdStatus)}

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from quorate.errors import BadInput, Corrupt
+from quorate.common.errors import BadInput, Corrupt
 
 PUBLISHED_URL = "https://github.com/etcd-io/etcd/releases/download"
 GO_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}  # the others have the name that `uname -m` prints

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from quorate.advice import advise
-from quorate.errors import NearQuota
+from quorate.common.advice import advise
+from quorate.common.errors import NearQuota
+from quorate.common.quantities import format_size
 from quorate.etcd.defragmentation import NOSPACE_ALARM
 from quorate.etcd.members import EtcdStatus
-from quorate.text.quantities import format_size
 
 MARGIN_BYTES_MIN = 2 << 20  # etcd adds the size of a request to that of the file, and a request may have 1.5 MiB
 MARGIN_PART = 0.01  # of the quota

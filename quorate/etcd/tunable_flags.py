@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 
-from quorate.advice import advise
-from quorate.errors import BadInput
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput
 from quorate.etcd.members import parse_vendor_version
 
 QUOTA_FLAG, GATES_FLAG = "quota-backend-bytes", "feature-gates"

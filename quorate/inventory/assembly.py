@@ -7,8 +7,11 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.errors import BadInput
-from quorate.inventory.defaults import apply_defaults
+from quorate.common.errors import BadInput
+from quorate.common.input_files import decode_file_text
+from quorate.common.yaml_reader import FieldPath, YamlDocument
+from quorate.inventory.backup_policy import BACKUP_PRESETS, expand_switch
+from quorate.inventory.drill_policy import expand_drills_allowed
 from quorate.inventory.fields import join_some
 from quorate.inventory.file_schema import IncludedFile, IncludedOutline, MainFile, MainOutline
 from quorate.inventory.mistakes import (
@@ -22,8 +25,7 @@ from quorate.inventory.mistakes import (
     raise_mistakes,
     read_mapping,
 )
-from quorate.text.encoding import decode_file_text
-from quorate.text.yaml_reader import FieldPath, YamlDocument
+from quorate.inventory.policies import expand_mode
 
 # Returns the files that a pattern of `include` matches, by their names. It raises BadInput if it cannot.
 ReadIncluded = Callable[[str], Mapping[str, bytes]]
@@ -151,3 +153,38 @@ def has_field(data: object, path: FieldPath) -> bool:
             return False
         data = data[key]
     return True
+
+
+# Fill in the settings of a cluster from `defaults`, before the models validate them.
+
+# If a cluster sets one of these fields, the listed defaults of the same section do not apply.
+REPLACED_FIELDS: dict[str, dict[str, tuple[str, ...]]] = {
+    "etcd": {"unit": ("manifest",), "manifest": ("unit",)},
+    "ssh": {"identity": ("certificate",)},
+    "backup": {"preset": ("schedule", "retention", "verify_within")},
+    "schedule": {"cron": ("every",), "every": ("cron", "time_zone")},
+    "sandbox": {"host": ("on_member", "memory_mib", "cpu_percent", "write_mib_s"), "on_member": ("host", "ssh")},
+}
+SWITCHES = frozenset({"schedule", "continuous", "bundle"})
+SHORT_FORMS = {"remedies": expand_mode, "drills": expand_drills_allowed}
+
+
+def apply_defaults(defaults: Any, own: Any, section: str = "") -> Any:
+    """Merge mappings field by field. Any other value of the cluster replaces the default, also a list or null."""
+    if section in SHORT_FORMS:
+        defaults = SHORT_FORMS[section](defaults)
+    if not defaults or not isinstance(defaults, dict):
+        return own
+    if section in SWITCHES and expand_switch(own) == {}:
+        return defaults
+    if section == "drills":
+        own = expand_drills_allowed(own)
+    if not isinstance(own, dict) or section == "jump":  # a jump host is a list of one
+        return own
+    inherits_preset = section == "backup" and "preset" not in own
+    merged = {**BACKUP_PRESETS.get(str(defaults.get("preset")), {}), **defaults} if inherits_preset else defaults
+    for key, replaced in REPLACED_FIELDS.get(section, {}).items():
+        is_same_key = key == "identity" and own.get(key) == defaults.get(key)
+        if own.get(key) and not is_same_key:
+            merged = {name: value for name, value in merged.items() if name not in replaced}
+    return merged | {name: apply_defaults(merged.get(name), value, name) for name, value in own.items()}

@@ -6,9 +6,9 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, model_validator
 
+from quorate.common.ssh_signatures import PASSKEY_TYPE, parse_public_key
 from quorate.inventory.backup_policy import expand_switch
 from quorate.inventory.fields import Reference, StrictModel, check_absolute_path, check_listen_address, list_repeated
-from quorate.ssh_signatures import PASSKEY_TYPE, parse_public_key
 
 SOCKET_PREFIX = "unix:"
 NAME_LENGTH_MAX = 64

@@ -118,3 +118,8 @@ class Records(StrictModel):
     keep_routine: Annotated[Period, AfterValidator(check_keep_routine)]
     """The daemon removes [records of routine runs](docs/reference/formats.md#retention) that are older than this. The
     minimum is one hour."""
+
+
+# The size from which a fleet counts as large. `docs/reference/large-fleets.md` lists what changes then.
+
+LARGE_FLEET_ABOVE = 100  # clusters

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
-from quorate.text.durations import NUMBER, UNITS_S, read_duration_s
+from quorate.common.quantities import NUMBER, UNITS_S, read_duration_s
 
 # No character of it means anything in a shell word, a path, a label or etcd's --initial-cluster.
 MEMBER_NAME = r"\w[\w.:@-]*"

@@ -17,18 +17,19 @@ from pydantic import (
 )
 from pydantic_core import InitErrorDetails
 
-from quorate.advice import advise
-from quorate.errors import BadInput, Refusal
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Refusal
+from quorate.common.ssh_signatures import parse_public_key
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.console_settings import ConsoleSetting
 from quorate.inventory.daemon_settings import Metrics, Notify, Records, Temporal
-from quorate.inventory.distribution_files import locate_files
 from quorate.inventory.distributions import (
     DISTRIBUTION_BY_ID,
     Distribution,
     DistributionId,
     describe_distribution_support,
     find_unit_distribution,
+    locate_files,
 )
 from quorate.inventory.drill_policy import Drills, expand_drills_allowed
 from quorate.inventory.fields import (
@@ -53,13 +54,10 @@ from quorate.inventory.machines import (
     Tls,
     expand_sandbox,
 )
-from quorate.inventory.maintenance_policy import Maintenance
-from quorate.inventory.people import Approval, Assigned, Objectives
-from quorate.inventory.remedy_policy import Remedies, RemedyMode, expand_mode
+from quorate.inventory.policies import Approval, Assigned, Maintenance, Objectives, Remedies, RemedyMode, expand_mode
 from quorate.inventory.stores import Store
-from quorate.runbook import Access
-from quorate.runbook_table import get_abilities
-from quorate.ssh_signatures import parse_public_key
+from quorate.runbooks.row import Access
+from quorate.runbooks.table import get_abilities
 
 FAULT_TOLERANT_MEMBERS_MIN = 3  # a smaller cluster has no quorum without one of its members
 WITHOUT_SSH_PAGE = advise("page", "without-ssh")

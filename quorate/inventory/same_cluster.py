@@ -10,8 +10,7 @@ from quorate.inventory.drill_policy import Drills
 from quorate.inventory.fields import split_url
 from quorate.inventory.machines import is_loopback_host
 from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.people import Approval
-from quorate.inventory.remedy_policy import FaultKind, Remedies
+from quorate.inventory.policies import Approval, FaultKind, Remedies
 
 REMEDY_MODES = ("off", "propose", "act")  # the strictest first
 

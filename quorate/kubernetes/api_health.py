@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from quorate.advice import Advice
+from quorate.common.advice import Advice
 
 WEBHOOK_KINDS = ("validatingwebhookconfiguration", "mutatingwebhookconfiguration")
 # The API server names a webhook only in the message of its answer.
@@ -98,3 +98,16 @@ def list_webhook_owners(listing: Mapping[str, Any], webhook: str, message: str) 
 def find_called_service(message: str) -> tuple[str, str] | None:
     """Return the name and the namespace of the Service of a webhook that cannot be called."""
     return (match[1], match[2]) if (match := _CALLED_SERVICE.search(message)) else None
+
+
+# Say in plain words what an API server has answered to /readyz.
+
+ETCD_CHECK_PASSES = "its check of etcd passes"
+
+
+def describe_failed_checks(answer: str) -> str:
+    """Name the checks that fail; "" if the answer lists none."""
+    if not (failed := re.findall(r"^\[-\](\S+)", answer, re.MULTILINE)):
+        return ""
+    etcd = f" ({ETCD_CHECK_PASSES})" if "[+]etcd ok" in answer else ""
+    return f"it is not ready, because these checks fail: {', '.join(failed)[:300]}{etcd}"

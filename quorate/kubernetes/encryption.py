@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 import yaml
 
-from quorate.protobuf import read_protobuf_message
-from quorate.text.yaml_reader import check_limits
+from quorate.common.protobuf import read_protobuf_message
+from quorate.common.yaml_reader import check_limits
 
 LOCAL_PROVIDERS = ("aescbc", "aesgcm", "secretbox")  # their keys are in the configuration
 KMS, IDENTITY = "kms", "identity"

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.errors import BadInput
-from quorate.text.encoding import decode_file_text
-from quorate.text.yaml_reader import YamlError, read_yaml
+from quorate.common.errors import BadInput
+from quorate.common.input_files import decode_file_text
+from quorate.common.yaml_reader import YamlError, read_yaml
 
 # Credentials that are not supported: the repair of a cluster must not depend on another service.
 UNSUPPORTED_CREDENTIALS = {

@@ -1,13 +1,12 @@
 """The content of an object, which is what people write, and the fields in which two versions of it differ."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.kubernetes.claim_volumes import BOUND_BY_CONTROLLER
 from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import DROPPED_ANNOTATIONS, clean_job, clean_volume, drop_fields
-from quorate.kubernetes.scaled_fields import keep_autoscaled_fields
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
 
 CONTROLLER_ANNOTATIONS = DROPPED_ANNOTATIONS | {BOUND_BY_CONTROLLER}
@@ -79,3 +78,50 @@ def build_replacement(former: KubeObject, present: KubeObject) -> KubeObject:
         binding = {name: value for name, value in present["spec"].items() if name == "claimRef"}
         replacement["spec"] = drop_fields(former["spec"], {"claimRef"}) | binding
     return replacement
+
+
+# The fields that an autoscaler manages. They follow the load, so Quorate treats them like the status.
+
+SYSTEM_MANAGERS = frozenset({"k3s", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet"})
+# The HorizontalPodAutoscaler is a part of Kubernetes. `kubectl scale` uses the same subresource.
+SCALING_MANAGERS = SYSTEM_MANAGERS | {"cluster-proportional-autoscaler", "keda"}
+FieldPath = tuple[str, ...]
+REPLICAS: FieldPath = ("spec", "replicas")
+
+
+def is_autoscaler(entry: Mapping[str, Any]) -> bool:
+    """Tell whether an entry of `managedFields` is that of an autoscaler."""
+    return entry.get("subresource") == "scale" and entry.get("manager") in SCALING_MANAGERS
+
+
+def list_autoscaled_paths(stored: KubeObject) -> list[FieldPath]:
+    """List the fields that an autoscaler manages. A custom resource may have its replicas anywhere."""
+    entries = filter(is_autoscaler, stored["metadata"].get("managedFields") or ())
+    return [path for entry in entries for path in list_leaf_paths(entry.get("fieldsV1") or {})]
+
+
+def list_leaf_paths(fields: Mapping[str, Any]) -> Iterator[FieldPath]:
+    for name, inner in fields.items():
+        if name.startswith("f:"):
+            yield from ((name[2:], *rest) for rest in (list_leaf_paths(inner) if inner else [()]))
+
+
+def get_field(fields: Any, path: FieldPath) -> Any:
+    for name in path:
+        fields = fields.get(name) if isinstance(fields, dict) else None
+    return fields
+
+
+def replace_field(fields: dict[str, Any], path: FieldPath, value: Any) -> dict[str, Any]:
+    """Return a copy with another value in a field. None removes the field."""
+    name, inner = path[0], fields.get(path[0])
+    if path[1:]:
+        return fields | {name: replace_field(inner, path[1:], value)} if isinstance(inner, dict) else fields
+    return {key: own for key, own in fields.items() if key != name} if value is None else fields | {name: value}
+
+
+def keep_autoscaled_fields(former: KubeObject, present: KubeObject) -> KubeObject:
+    """Give a former version the present values of the fields that an autoscaler manages now."""
+    for path in list_autoscaled_paths(present):
+        former = replace_field(former, path, get_field(present, path))
+    return former

@@ -20,15 +20,15 @@ from quorate.kubernetes.claim_volumes import (
     list_bound_claims,
 )
 from quorate.kubernetes.kinds import KubeObject, ObjectSelector, get_group_kind
-from quorate.kubernetes.manifest_cleanup import clean_object, describe_cleanup
-from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
+from quorate.kubernetes.manifest_cleanup import clean_object, describe_cleanup, list_field_managers
 from quorate.kubernetes.skipped_objects import (
     FINISHED_REASON,
     TERMINATING_REASON,
     UNREAD_KINDS,
+    NamespaceContents,
+    ObjectRemark,
     SkipRules,
 )
-from quorate.kubernetes.written_fields import list_field_managers
 
 SECRET = ("", "Secret")
 # The order in which Helm installs them; all other kinds come last.

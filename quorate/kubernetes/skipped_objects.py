@@ -1,10 +1,12 @@
 """Decide which objects of a backup need not be created again, and give the reason."""
 
-from quorate.kubernetes.finished_objects import is_finished
-from quorate.kubernetes.kinds import KubeObject, get_annotations, get_controller, get_group_kind
-from quorate.kubernetes.namespace_contents import NamespaceContents
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from quorate.kubernetes.kinds import KubeObject, ObjectKind, get_annotations, get_controller, get_group_kind
+from quorate.kubernetes.manifest_cleanup import is_applied_by_user
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
-from quorate.kubernetes.written_fields import is_applied_by_user
 
 UNREAD_KINDS = {"events": "they only report past events", "leases": "their holders create them again"}  # by plural
 RECREATED_REASON = "Kubernetes creates it again"
@@ -105,3 +107,75 @@ def is_plain_default_account(account: KubeObject) -> bool:
         account[field] != [] for field in account.keys() - {"apiVersion", "kind", "metadata", PROTOBUF_MARK}
     )
     return metadata["name"] == "default" and not (has_settings or metadata.get("labels") or get_annotations(account))
+
+
+# Recognize an order that was carried out. Only its status says so, and a new object has none, so it runs again.
+
+# Custom resources share no standard. These are the words of Velero, Tekton, Argo Workflows, Volcano and others.
+END_FIELDS = (
+    "completionTime",
+    "completionTimestamp",
+    "finishedAt",
+    "complete",
+    "completed",
+    "completedAt",
+    "readyToUse",
+)
+END_WORDS = frozenset(
+    {"aborted", "complete", "completed", "failed", "failedvalidation", "finished", "partiallyfailed", "succeeded"}
+)
+SERVICE_CONDITIONS = frozenset({"ready", "available", "healthy"})  # only what keeps running reports these
+
+
+def is_finished(each: KubeObject, *, is_custom: bool) -> bool:
+    """Whether the status of a Pod, a Job or a custom resource says that it has ended."""
+    status = each.get("status")
+    if not isinstance(status, dict):
+        return False
+    if get_group_kind(each) == ("", "Pod"):
+        return status.get("phase") in {"Succeeded", "Failed"}
+    conditions = read_conditions(status)
+    has_end_condition = any(conditions.get(word) == "True" for word in END_WORDS)
+    if not is_custom:
+        return get_group_kind(each) == ("batch", "Job") and has_end_condition
+    # A list of words misses some. A restore that runs again overwrites data, so any status counts for it.
+    if any(status.get(field) for field in END_FIELDS) or (status and "Restore" in each["kind"]):
+        return True
+    return not SERVICE_CONDITIONS & conditions.keys() and (has_end_condition or read_phase(status) in END_WORDS)
+
+
+def read_conditions(status: dict[str, Any]) -> dict[str, Any]:
+    """Return the status of each condition by its type, in lower case. A custom resource may have any form."""
+    conditions = status.get("conditions")
+    entries = conditions if isinstance(conditions, list) else ()
+    return {str(entry.get("type")).lower(): entry.get("status") for entry in entries if isinstance(entry, dict)}
+
+
+def read_phase(status: dict[str, Any]) -> str:
+    phase = status.get("phase") or status.get("state")
+    return read_phase(phase) if isinstance(phase, dict) else str(phase).lower()
+
+
+# The objects that were read from a backup, and remarks on them.
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectRemark:
+    """A remark on one object, or on a whole kind."""
+
+    kind: str
+    name: str
+    reason: str
+
+
+@dataclass(frozen=True, slots=True)
+class NamespaceContents:
+    """A namespace as stored in a backup, with all PersistentVolumes by name and all CustomResourceDefinitions."""
+
+    namespace: KubeObject | None  # None if the objects belong to the whole cluster
+    objects: tuple[KubeObject, ...]
+    volumes: Mapping[str, KubeObject] = field(default_factory=dict)
+    definitions: tuple[KubeObject, ...] = ()
+    unread: tuple[ObjectRemark, ...] = ()  # kinds that could not be read
+    elsewhere: tuple[ObjectRemark, ...] = ()  # API groups that another API server serves
+    kinds: tuple[ObjectKind, ...] = ()

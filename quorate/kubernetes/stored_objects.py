@@ -17,10 +17,10 @@ from typing import Any
 
 from pydantic_core import from_json
 
+from quorate.common.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_message
+from quorate.common.times import format_iso_time
 from quorate.kubernetes.kinds import KubeObject
 from quorate.kubernetes.object_shapes import has_known_shape
-from quorate.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_message
-from quorate.text.times import format_iso_time
 
 PROTOBUF_PREFIX = b"k8s\x00"
 UNNAMED = "#"

@@ -7,15 +7,15 @@ from functools import cache
 from itertools import product
 
 from quorate.backup.catalogue import BackupIndex, Manifest, age, find_newest_backup
+from quorate.common.errors import NearQuota, NoAnswer
 from quorate.continuous.follower_state import ChainEnd, FollowerState
-from quorate.errors import NearQuota, NoAnswer
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import RevisionSample
+from quorate.inventory.daemon_settings import LARGE_FLEET_ABOVE
 from quorate.inventory.models import Cluster
-from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.monitoring.metric_definitions import BACKUP_STATES
-from quorate.runbook_table import FREQUENT_KINDS, list_runbook_names, list_runbooks
+from quorate.runbooks.table import FREQUENT_KINDS, list_runbook_names, list_runbooks
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Sequence
 
 from quorate.backup.catalogue import BackupIndex, find_snapshot_directory, get_snapshot_id, strip_revision
+from quorate.common.operation_ids import ULID_LETTERS, parse_operation_time
 from quorate.monitoring.metrics import RunOutcome
-from quorate.operation_ids import ULID_LETTERS, parse_operation_time
-from quorate.runbook_table import ROUTINE_KINDS, get_abilities
+from quorate.runbooks.table import ROUTINE_KINDS, get_abilities
 
 ULID_LENGTH = 26
 

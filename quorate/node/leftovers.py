@@ -6,14 +6,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from quorate.converge import RemainingActs
-from quorate.errors import Refusal
+from quorate.common.converge import RemainingActs
+from quorate.common.errors import Refusal
+from quorate.common.operation_ids import ULID_LETTERS, parse_operation_time
 from quorate.node.data.bootstrap_files import KEPT_BOOTSTRAP_NAME
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.tls.leaf_renewal import KEPT_PAIR_NAME
-from quorate.operation_ids import ULID_LETTERS, parse_operation_time
 from quorate.remote.command import Command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 CERTIFICATE = "certificate"  # kind of a leftover
 LEFTOVER_NAME = re.compile(

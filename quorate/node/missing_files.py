@@ -9,15 +9,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from quorate.converge import RemainingActs
-from quorate.errors import CommandFailed
+from quorate.common.converge import RemainingActs
+from quorate.common.errors import CommandFailed
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.node.facts.static_pods import get_parked_path
 from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.node.tar_archive import TAR_END, PackedFile, write_tar_member
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_file_sync, get_parent
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 UNIT_DIRECTORIES = ("/etc/systemd/system/", "/usr/lib/systemd/system/", "/lib/systemd/system/")
 

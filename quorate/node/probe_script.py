@@ -3,11 +3,11 @@
 import shlex
 from collections.abc import Iterator
 
-from quorate.node.facts import containers, diagnostics, effective_flags, file_listing, processes, static_pod_state
+from quorate.node.facts import diagnostics, effective_flags, file_listing, processes, static_pods
+from quorate.node.facts import processes as containers
 from quorate.node.facts.needed_programs import PACKAGES_SCRIPT
 from quorate.node.facts.probe import CONTROL_PATH, STAT_MARK, UNIT_PROPERTIES, Probe
-from quorate.node.facts.processes import KUBELET_UNIT
-from quorate.node.facts.secret_mask import MASK_SECRETS
+from quorate.node.facts.processes import KUBELET_UNIT, MASK_SECRETS
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.mounts import build_mount_script
 
@@ -54,7 +54,7 @@ def _build_process_lines(probe: Probe) -> Iterator[str]:
     if probe.units or probe.pods:
         yield _LISTENING
     if probe.pods:
-        yield static_pod_state.build_pod_script(probe.pods)
+        yield static_pods.build_pod_script(probe.pods)
         yield (
             f"pidof -s kubelet >/dev/null || {{ systemctl show "
             f"--property={UNIT_PROPERTIES} -- {KUBELET_UNIT}; echo; }}"
@@ -77,7 +77,7 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
     if probe.tables:
         yield "nft list tables 2>/dev/null"
     if probe.programs:
-        yield from (processes.build_program_script(UNIT_PROPERTIES), static_pod_state.IMAGES_SCRIPT)
+        yield from (processes.build_program_script(UNIT_PROPERTIES), static_pods.IMAGES_SCRIPT)
     elif probe.running:
         yield processes.build_process_script()
     if probe.keepalived:
@@ -89,10 +89,10 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
     if probe.spaces:
         yield from (
             effective_flags.build_flags_script(probe.units) if probe.units or probe.pods else "",
-            static_pod_state.build_manifest_script(probe.pods),
+            static_pods.build_manifest_script(probe.pods),
             containers.build_runtime_script(probe.units),
         )
-        yield static_pod_state.IMAGES_SCRIPT if probe.pods and not probe.programs else ""
+        yield static_pods.IMAGES_SCRIPT if probe.pods and not probe.programs else ""
 
 
 def build_mention_script(mention: file_listing.TextSearch) -> str:

@@ -13,7 +13,7 @@ from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.node.programs.restore_tool import parse_image_version
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import Command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 MISSING, NOT_MOUNTED = "is missing", "is not mounted into the pod"  # in place of a file's hash
 FILE_FLAGS = re.compile(r"(file|config)$")  # their values may be relative paths

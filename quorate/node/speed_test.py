@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 
 from quorate.etcd.latencies import parse_latencies
 from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES
-from quorate.node.programs.transient_unit import ENV_PROGRAM, OUTPUT_TO_FILE
+from quorate.node.programs.temporary_etcd import ENV_PROGRAM, OUTPUT_TO_FILE
 from quorate.remote.command import Command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 SCRATCH_BYTES = 2 * WAL_BYTES + RESERVE_BYTES
 LOSSES_MAX = 3  # after so many connections without an answer no further one is tried

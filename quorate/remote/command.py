@@ -3,10 +3,9 @@
 import shlex
 from dataclasses import dataclass
 
-from quorate.errors import Denied
-from quorate.inventory.machines import ApiServer, Member, Ssh
+from quorate.common.errors import Denied
+from quorate.inventory.machines import ApiServer, Member, Ssh, expand_tokens
 from quorate.inventory.models import Cluster, Inventory
-from quorate.inventory.proxy_command import expand_tokens
 from quorate.remote.known_hosts import format_known_host_name
 
 JUMP_HOST_PREFIX = "jump host "

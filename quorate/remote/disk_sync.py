@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from pathlib import PurePosixPath
 
-from quorate.converge import ActRun
+from quorate.common.converge import ActRun
 from quorate.remote.command import Command
 
 SYNC_PROGRAM = "sync"

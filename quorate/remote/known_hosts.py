@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Literal
 
-from quorate.advice import advise
-from quorate.errors import BadInput, Refusal
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Refusal
 
 HostKeyState = Literal["equal", "differs", "revoked", "not pinned", "not shown"]
 

@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 
 FSTAB = "/etc/fstab"
 NOT_MOUNTED = "not-mounted"  # the id of the gate, of the finding and of their page

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 
 from pydantic import ValidationError
 
-from quorate.advice import Advice
-from quorate.errors import BadInput, Denied, HostKeyChanged, HostKeyUnknown
+from quorate.common.advice import Advice
+from quorate.common.errors import BadInput, Denied, HostKeyChanged, HostKeyUnknown
 from quorate.inventory.machines import Jump, OwnSsh, Ssh
 from quorate.inventory.mistakes import format_path, list_field_mistakes
 from quorate.remote.command import JUMP_HOST_PREFIX, Node

@@ -6,8 +6,8 @@ To record them, sudo gives the command pipes of its own. So the streams are comp
 import shlex
 from collections.abc import Mapping
 
-from quorate.advice import advise
-from quorate.errors import NoAnswer, SudoLogged
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer, SudoLogged
 from quorate.remote.command import Node
 
 SUDO_LOG_LINE = "allow_sudo_log: true"

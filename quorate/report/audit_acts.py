@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from quorate.audit import mask_secrets
+from quorate.common.audit import mask_secrets
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class StepSpan:
 
 
 def read_audit_records(chains: Mapping[str, Iterable[str]]) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Read all valid records by chain; `quorate.audit.find_broken_records` reports the others."""
+    """Read all valid records by chain; `quorate.common.audit.find_broken_records` reports the others."""
     for chain, lines in sorted(chains.items()):
         for line in lines:
             try:

@@ -3,11 +3,24 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from quorate.advice import advise
-from quorate.audit import DECISION_STEP, GENESIS_HASH
 from quorate.backup.catalogue import Manifest, format_cluster_id
-from quorate.backup.member_data_id import is_member_data
-from quorate.continuous.moment_text import describe_moment_in_utc
+from quorate.common.actor_names import NOT_VERIFIED, PROVING_LOGINS, Actor, warn_of_unlisted_requester
+from quorate.common.advice import advise
+from quorate.common.audit import DECISION_STEP, GENESIS_HASH
+from quorate.common.operation_ids import is_member_data
+from quorate.common.released_strings import (
+    APPROVED,
+    CANCELLED,
+    format_actor,
+    mark_decision,
+    mark_unproved,
+    parse_actor,
+    parse_decision,
+    parse_decisions,
+)
+from quorate.common.times import format_utc_time
+from quorate.continuous.log_moments import describe_moment_in_utc
+from quorate.drill.sandbox.etcd_server import describe_proof_facts
 from quorate.engine.plan import HoldChoice
 from quorate.engine.recovery_times import (
     TIME_DEFINITIONS,
@@ -17,6 +30,7 @@ from quorate.engine.recovery_times import (
     select_failed_checks,
 )
 from quorate.report.audit_acts import RecordedAct, count_attempts, read_audit_records
+from quorate.report.chart_layout import is_self_healed, list_drill_periods, list_timeline_bars
 from quorate.report.compliance import find_shown_facts, map_controls
 from quorate.report.document import (
     ActEntry,
@@ -46,23 +60,9 @@ from quorate.report.objectives import (
 )
 from quorate.report.record_checks import build_report_checks
 from quorate.report.time_format import format_elapsed
-from quorate.report.timeline import is_self_healed, list_drill_periods, list_timeline_bars
-from quorate.runbook import CLUSTER_SCOPE
-from quorate.runbook_table import find_runbook
-from quorate.runbooks.undelete import PAUSE_STEP, RESTART_STEP, WRITE_STEP
-from quorate.sandbox.wording import describe_proof_facts
-from quorate.text.actor_names import NOT_VERIFIED, PROVING_LOGINS, Actor, warn_of_unlisted_requester
-from quorate.text.released_strings import (
-    APPROVED,
-    CANCELLED,
-    format_actor,
-    mark_decision,
-    mark_unproved,
-    parse_actor,
-    parse_decision,
-    parse_decisions,
-)
-from quorate.text.times import format_utc_time
+from quorate.runbooks.row import CLUSTER_SCOPE
+from quorate.runbooks.table import find_runbook
+from quorate.undelete.runbook import PAUSE_STEP, RESTART_STEP, WRITE_STEP
 
 NOT_ON_RECORD = "unknown: it is not on record"
 OUTPUT_LENGTH_MAX = 400

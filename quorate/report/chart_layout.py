@@ -1,14 +1,32 @@
-"""Lay out the charts of a report, which `templates/charts.html` draws."""
+"""Choose the bars of a report's charts, and lay them out for `templates/charts.html`."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from statistics import median
 
-from quorate.engine.recovery_times import OutageGap, ProbeResult, ProbeTries
+from quorate.common.audit import DECISION_STEP
+from quorate.common.released_strings import (
+    reword_step_title,
+)
+from quorate.common.times import format_time_of_day
+from quorate.engine.procedure import load_procedure
+from quorate.engine.recovery_times import (
+    OutageGap,
+    ProbeResult,
+    ProbeTries,
+    RecoveryTimes,
+)
+from quorate.report.audit_acts import group_acts_by_step
 from quorate.report.document import ClockReading, TimelineBar
-from quorate.report.time_format import format_elapsed
-from quorate.report.time_scale import AxisBand, AxisTick, TimeScale
-from quorate.text.times import format_time_of_day
+from quorate.report.input import (
+    ReportInput,
+)
+from quorate.report.objectives import find_outage_start
+from quorate.report.time_format import AxisBand, AxisTick, TimeScale, format_elapsed
+from quorate.runbooks.table import find_runbook
+
+# Lay out the charts of a report, which `templates/charts.html` draws.
 
 CHART_WIDTH, CHART_LEFT, AXIS_WIDTH, BAR_HEIGHT = 960.0, 326.0, 542.0, 26.0
 LABEL_HEIGHT, LETTER_WIDTH = 14.0, 7.0  # a row of labels above the lanes, and the width of a small letter
@@ -181,3 +199,85 @@ def place_trend(values_s: Sequence[float | None]) -> tuple[list[TrendPoint], Tre
         return TrendPoint(CHART_LEFT + step * number, 58 - 36 * value_s / top_s, value_s)
 
     return [place_point(*each) for each in known.items()], place_point(0, median(known.values()))
+
+
+# The bars of a report's charts: phases, steps and faults.
+
+PEOPLE_BAR, MACHINE_BAR, FAULT_BAR = "people", "machine", "fault"
+PHASE_NAMES = {
+    "declared": "Fault in effect",
+    "detected": "Detected",
+    "approved": "Plan shown and approved",
+    "started": "Started",
+    "quorum": "Quorum restored",
+    "readyz": "API server ready",
+    "first_write": "First write",
+    "api_write": "First write through the API",
+    "workload": "Workload served",
+    "handed_back": "Verified and released",
+}
+
+
+def is_self_healed(evidence: ReportInput) -> bool:
+    """Tell whether a drill ran no operation, so that there are no phases of a recovery."""
+    return bool(evidence.drill and not evidence.drill.operations)
+
+
+def list_timeline_bars(evidence: ReportInput, clock: RecoveryTimes) -> Iterator[TimelineBar]:
+    """List a drill's phases, or the time that people took; then every step, with those of a drill's operations."""
+    since = clock.detected or clock.declared
+    if evidence.drill:
+        yield from () if is_self_healed(evidence) else list_phase_bars(clock)
+    elif served_until := find_outage_start(evidence)[0]:
+        yield TimelineBar("Outage until somebody acted", PEOPLE_BAR, served_until, evidence.asked)
+    if not evidence.drill and since is not None and clock.approved is not None and clock.approved > since:
+        yield TimelineBar("Request, plan, approval", PEOPLE_BAR, since, clock.approved)
+    if evidence.stepped:
+        yield from list_step_bars(evidence)
+    elif not (evidence.drill and evidence.drill.probed and evidence.drill.timeline):  # those stand beside the probe
+        runbook = find_runbook(evidence.kind)
+        usual_steps = load_procedure(runbook).steps if runbook else ()
+        titles = {step.key: reword_step_title(step.title) for step in usual_steps}
+        for spell in group_acts_by_step(evidence.acts):
+            if spell.step not in {"approval", DECISION_STEP}:
+                label, state = titles.get(spell.step, spell.step), "failed" if spell.failed else "done"
+                yield TimelineBar(label, MACHINE_BAR, spell.since, spell.until, state, spell.places)
+    for each in evidence.carried:
+        yield from list_step_bars(each)
+
+
+def list_drill_periods(evidence: ReportInput) -> Iterator[TimelineBar]:
+    """List the faults and the steps of a drill with a probe. A fault that was not lifted lasts until the end."""
+    if evidence.drill and (probed := evidence.drill.probed):
+        for each in (each for each in evidence.drill.resources if each.kind == "fault"):
+            attempt = "not achieved: " if evidence.drill.has_caused_fault is False else ""
+            yield TimelineBar(
+                f"{each.place}: {attempt}{each.name}", FAULT_BAR, each.made, each.destroyed or probed.ended
+            )
+        steps = (each for each in evidence.drill.timeline if each.until > probed.began and each.since < probed.ended)
+        yield from (TimelineBar(each.title, MACHINE_BAR, each.since, each.until, each.state) for each in steps)
+
+
+def list_phase_bars(clock: RecoveryTimes) -> Iterator[TimelineBar]:
+    """List a bar between each two readings; the time until the approval counts as people's."""
+    for (_, since), (name, until) in pairwise(clock.list_reached_times()):
+        yield TimelineBar(
+            PHASE_NAMES.get(name, name), PEOPLE_BAR if name == "approved" else MACHINE_BAR, since, until
+        )
+
+
+def list_step_bars(evidence: ReportInput) -> Iterator[TimelineBar]:
+    if evidence.stepped is None:
+        return
+    titles = {step.key: reword_step_title(step.title) for step in evidence.plan.chosen.steps} if evidence.plan else {}
+    for key in dict.fromkeys(step.id for step in evidence.stepped.steps):
+        own = [step for step in evidence.stepped.steps if step.id == key and step.started is not None]
+        if not own:
+            continue
+        states = {step.state for step in own}
+        state = next((each for each in ("failed", "skipped", "running") if each in states), "done")
+        undone = key.removeprefix("undo-")
+        label = titles.get(key) or (f"Undo: {titles.get(undone, undone)}" if undone != key else key)
+        since = min(step.started or 0.0 for step in own)
+        until = max((step.started or 0.0) + (step.duration_s or 0.0) for step in own)
+        yield TimelineBar(label, MACHINE_BAR, since, until, state, tuple(step.host for step in own))

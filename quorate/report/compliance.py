@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from quorate.drill.coverage import PASSING_VERDICTS
 from quorate.report.document import ComplianceControl, Report
 from quorate.report.input import ReportInput, is_success, name_one_operation
-from quorate.runbook import Judgement
-from quorate.runbook_table import get_abilities, get_operation_abilities
+from quorate.runbooks.row import Judgement
+from quorate.runbooks.table import get_abilities, get_operation_abilities
 
 PASSING_JUDGEMENTS = (Judgement.PASSED, Judgement.FINDINGS)
 SECTION_HEADINGS = {

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 
 from pydantic import TypeAdapter
 
-from quorate.audit import canonical_json
+from quorate.common.audit import canonical_json
 from quorate.engine.recovery_times import Check, CreatedResource, ProbeResult
-from quorate.runbook import Judgement
+from quorate.runbooks.row import Judgement
 
 REPORT_FORMAT = "quorate/report/v1"
 RETEST_DAYS = 30  # after a failure, if the inventory has no other policy

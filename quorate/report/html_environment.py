@@ -5,7 +5,7 @@ from pathlib import Path
 import jinja2
 from markupsafe import Markup
 
-from quorate.text.control_characters import show_invisible
+from quorate.common.control_characters import show_invisible
 
 AXIS_MACROS = Path(__file__).with_name("templates") / "axis_macros.html"
 

@@ -7,19 +7,19 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.advice import advise
-from quorate.audit import APPROVAL_STEP, DECISION_STEP, find_broken_records, find_requester, is_chain_sealed
 from quorate.backup.catalogue import Manifest
+from quorate.common.advice import advise
+from quorate.common.audit import APPROVAL_STEP, DECISION_STEP, find_broken_records, find_requester, is_chain_sealed
+from quorate.common.errors import BadInput
+from quorate.common.operation_ids import parse_operation_time
+from quorate.drill.runbook import DataLoss, DrillResult
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_times import RecoveryTimes
-from quorate.errors import BadInput
-from quorate.operation_ids import parse_operation_time
 from quorate.report.audit_acts import RecordedAct, read_recorded_acts
 from quorate.report.document import ComparedOperation
-from quorate.runbook import Abilities
-from quorate.runbook_table import find_runbook, get_abilities, get_operation_kind
-from quorate.runbooks.drill import DataLoss, DrillResult
+from quorate.runbooks.row import Abilities
+from quorate.runbooks.table import find_runbook, get_abilities, get_operation_kind
 
 DRILL_RESULT_ADAPTER: TypeAdapter[DrillResult] = TypeAdapter(DrillResult)
 RESTORE_RESULT_ADAPTER: TypeAdapter[OperationResult] = TypeAdapter(OperationResult)

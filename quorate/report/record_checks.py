@@ -3,16 +3,16 @@
 from collections.abc import Iterator
 
 from quorate.backup.catalogue import Manifest
-from quorate.drill.checks import check_api_served
+from quorate.common.times import format_utc_time
+from quorate.drill.verdict import check_api_served
 from quorate.engine.recovery_times import Check
-from quorate.etcd.difference_text import describe_changed_kinds, summarize_routine_changes
+from quorate.etcd.key_differences import describe_changed_kinds, summarize_routine_changes
 from quorate.report.audit_acts import RecordedAct
 from quorate.report.document import AuditTrail
 from quorate.report.input import ReportInput
-from quorate.runbook import INCOMPLETE
-from quorate.runbook_table import get_runbook
-from quorate.runbooks.undelete import COMPARE_STEP
-from quorate.text.times import format_utc_time
+from quorate.runbooks.row import INCOMPLETE
+from quorate.runbooks.table import get_runbook
+from quorate.undelete.runbook import COMPARE_STEP
 
 NOT_REACHED = "not reached"
 SHORT_DIGEST_LENGTH = 16

@@ -13,14 +13,13 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.advice import advise
-from quorate.audit import canonical_json
-from quorate.errors import Corrupt, NotApproved
+from quorate.common.advice import advise
+from quorate.common.audit import canonical_json
+from quorate.common.errors import Corrupt, NotApproved
+from quorate.common.ssh_signatures import format_fingerprint, format_signature, parse_signature
 from quorate.ports import KeySigner, SignatureVerifier
 from quorate.report.document import REPORT_ADAPTER, Report, ReportVerdict, encode_report
-from quorate.report.junit import render_junit
-from quorate.report.markdown import render_markdown
-from quorate.ssh_signatures import format_fingerprint, format_signature, parse_signature
+from quorate.report.markdown import render_junit, render_markdown
 
 REPORT_NAMESPACE = "quorate-report"
 SEAL_FORMAT = "quorate/seal/v1"  # contains the document

@@ -1,7 +1,11 @@
-"""Format times and durations for reports."""
+"""Format the times of a report, and place them on the scale that its charts share with the console."""
 
-from quorate.text.quantities import round_outwards
-from quorate.text.times import format_utc_time
+from dataclasses import dataclass
+
+from quorate.common.quantities import round_outwards
+from quorate.common.times import format_utc_time
+
+# Format times and durations for reports.
 
 
 def format_elapsed(seconds: float | None) -> str:
@@ -42,3 +46,39 @@ def describe_time_shares(people_s: float | None, machine_s: float | None) -> str
 
 def format_time(at: float | None) -> str:
     return format_utc_time(at) if at else "-"
+
+
+# The horizontal scale of time that the charts of reports and of the console share.
+
+
+@dataclass(frozen=True, slots=True)
+class AxisTick:
+    x: float
+    label: str
+    is_minor: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class AxisBand:
+    x: float
+    width: float
+
+
+@dataclass(frozen=True, slots=True)
+class TimeScale:
+    """Maps a period to `width` units that begin at `left`; by default, to percent."""
+
+    since: float
+    until: float
+    left: float = 0.0
+    width: float = 100.0
+
+    def __contains__(self, at: float) -> bool:
+        return self.since <= at <= self.until
+
+    @property
+    def duration_s(self) -> float:
+        return max(self.until - self.since, 0.001)
+
+    def scale_time(self, at: float) -> float:
+        return self.left + self.width * (at - self.since) / self.duration_s

@@ -1,1 +1,1 @@
-"""The gates of a restore and of a member replacement, each node's part, and the disk space."""
+"""The runbooks that mend a cluster: `restore`, `replace-member`, `lay`, `freeze`, `thaw` and `tidy`."""

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import ClusterState
+from quorate.etcd.consistency_checks import can_bump_revision, compute_revision_bump
 from quorate.etcd.members import get_minor_version
-from quorate.etcd.revision_bump import can_bump_revision, compute_revision_bump
 from quorate.inventory.models import Cluster
 
 DATA_DIR = '"${DATA_DIR:?}"'

@@ -3,30 +3,35 @@
 Each check describes what it found, or returns "".
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from quorate.cluster.answers import get_failure
 from quorate.cluster.control_plane import (
     describe_duplicate_manifests,
     find_duplicate_manifests,
     find_stopped_kubelets,
 )
-from quorate.cluster.data_source import MemberHoldings, RestoreOrigin
+from quorate.cluster.data_source import STAGED, MemberHoldings, MemberSource, RestoreOrigin, can_stream
 from quorate.cluster.outage_causes import list_control_plane_certificates, list_etcd_certificates
-from quorate.cluster.state import ClusterState
+from quorate.cluster.state import ClusterState, get_failure
+from quorate.common.errors import BadInput, LoginRefused, NoAnswer, Refusal
+from quorate.engine.gates import GateRule, Override
+from quorate.etcd.defragmentation import parse_quota_flag
 from quorate.etcd.membership import find_member_row
-from quorate.etcd.space_usage import parse_quota_flag
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.facts.certificates import Certificate, normalize_address
 from quorate.node.facts.diagnostics import NodeDiagnostics
+from quorate.node.facts.etcd_settings import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
-from quorate.node.facts.tls_files import CLIENT_SIDE, PEER_SIDE, get_tls_setting
+from quorate.node.programs.restore_tool import PROGRAM_BYTES, find_local_image, find_restore_tool
+from quorate.node.programs.temporary_etcd import build_temporary_etcd, find_sent_etcd
 from quorate.remote.command import format_root_shell
-from quorate.restore.disk_space import is_replayed
-from quorate.restore.login_rehearsal import choose_rehearsal_source
+from quorate.remote.mounts import NOT_MOUNTED, NOT_MOUNTED_PAGE
 
 CONTROL_PLANE_DAYS_MIN = 0.5  # time for a restore and for renewing the certificate afterwards
 
@@ -249,3 +254,191 @@ def list_copy_members(cluster: Cluster, seen: ClusterState, origin: RestoreOrigi
         yield origin.member
     if trial := choose_rehearsal_source(cluster, seen, origin):
         yield trial.member
+
+
+# Check that each node has enough disk space for a restore, in every directory that the restore uses.
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraSpace:
+    """Space that one node needs beyond what all nodes need.
+
+    `on_top` adds it to the common need of the same directory; otherwise nothing else is needed there.
+    """
+
+    path: str
+    size_bytes: int
+    what: str
+    on_top: bool = True
+
+    def describe(self, name: str) -> str:
+        where = f"more on {name}" if self.on_top else f"at {self.path} on {name}"
+        return f", and {format_mib(self.size_bytes)} {where}, for {self.what}"
+
+
+def check_disk_space(cluster: Cluster, seen: ClusterState, origin: RestoreOrigin) -> str:
+    """Describe missing space for staged data and tools, and what a person could remove; "" if all fits."""
+    everywhere, short, more = compute_space_needs(cluster, origin.size_bytes), list[str](), list[str]()
+    for name, node in sorted(seen.reachable.items()):
+        extras = tuple(list_extra_space(name, node, cluster, seen, origin))
+        lacking = find_missing_space(node, sum_space(everywhere, extras))
+        short += [f"{name} has {said}" for said in lacking.values()]
+        more += [each.describe(name) for each in extras if each.path in lacking]
+    listed = ", ".join(f"{format_mib(size_bytes)} at {path}" for path, size_bytes in everywhere.items())
+    on_nodes = f"{'; '.join(short)}; needed are {listed}{''.join(more)}" if short else ""
+    return "; ".join(filter(None, (on_nodes, get_failure(seen.restore.fold_room))))
+
+
+def compute_space_needs(cluster: Cluster, size_bytes: int) -> dict[str, int]:
+    """Return the bytes needed by directory.
+
+    If the log has its own directory on the same disk, the result is more than enough.
+    """
+    log = {cluster.etcd.wal_dir: WAL_BYTES + RESERVE_BYTES} if cluster.etcd.wal_dir else {}
+    return {cluster.etcd.data_dir: compute_staging_bytes(size_bytes), **log}
+
+
+def list_extra_space(
+    name: str, node: NodeState, cluster: Cluster, seen: ClusterState, origin: RestoreOrigin
+) -> Iterator[ExtraSpace]:
+    trial = choose_rehearsal_source(cluster, seen, origin)
+    tries = trial is not None and trial.member == name
+    if tries:
+        yield ExtraSpace(cluster.etcd.data_dir, origin.size_bytes, "the copy on which the login is tested")
+    if cluster.has_server_token:
+        # At its start a server copies its data directory, and defragments. One of these has the snapshot's room.
+        yield ExtraSpace(cluster.etcd.data_dir, origin.size_bytes, "the copies that the server makes at its start")
+    runs_a_copy = tries or (
+        isinstance(origin, MemberHoldings) and origin.member == name and is_replayed(origin, cluster, seen)
+    )
+    yield from list_tool_space(cluster, node, runs_a_copy=runs_a_copy)
+
+
+def is_replayed(origin: MemberHoldings, cluster: Cluster, seen: ClusterState) -> bool:
+    """Tell whether etcd replays a copy of the data, because no member streams it."""
+    return bool(origin.operation) or not can_stream(origin.member, cluster, seen)
+
+
+def list_tool_space(cluster: Cluster, node: NodeState, *, runs_a_copy: bool = False) -> Iterator[ExtraSpace]:
+    """Yield the space for programs copied to a node.
+
+    They lie beside the claim, perhaps on the disk of data or log.
+    """
+    found, home = find_restore_tool(cluster.etcd, node), cluster.lock_dir
+    copied = bool(found.image) + (runs_a_copy and bool(find_local_image(cluster.etcd, node)))
+    size_bytes = copied * PROGRAM_BYTES + (found.stored.size_bytes if found.stored else 0)
+    if runs_a_copy and (sent_etcd := find_sent_etcd(cluster, node)):
+        size_bytes += sent_etcd.size_bytes
+    if not size_bytes or home not in node.spaces:
+        return
+    what = "the tools that are copied there"
+    device = node.devices.get(home, home)
+    if beside := next((path for path in cluster.etcd.directories if node.devices.get(path) == device), ""):
+        yield ExtraSpace(beside, size_bytes, what)
+    else:
+        yield ExtraSpace(home, size_bytes + RESERVE_BYTES, what, on_top=False)
+
+
+def sum_space(everywhere: dict[str, int], extras: Iterable[ExtraSpace]) -> dict[str, int]:
+    """Add up the bytes needed on one node, by directory."""
+    whole = dict(everywhere)
+    for each in extras:
+        whole[each.path] = whole.get(each.path, 0) + each.size_bytes
+    return whole
+
+
+def find_missing_space(node: NodeState, whole: dict[str, int]) -> dict[str, str]:
+    """Describe directories with too little free space, and what earlier operations have kept there."""
+    return {
+        path: f"{format_mib(free)} free at {path}{describe_removable_data(node, path, size_bytes)}"
+        for path, size_bytes in whole.items()
+        if (free := node.spaces.get(path, 0)) < size_bytes
+    }
+
+
+def describe_removable_data(node: NodeState, path: str, needed_bytes: int) -> str:
+    """Describe data kept by earlier operations. Only a person removes it."""
+    real = node.directories[path].real if path in node.directories else path
+    kept = {each: size_bytes for each, size_bytes in node.kept.items() if each.startswith((f"{real}.", f"{real}/"))}
+    if not kept:
+        return ""
+    listed = ", ".join(f"{each} ({format_mib(size_bytes)})" for each, size_bytes in sorted(kept.items()))
+    with_it = node.spaces.get(path, 0) + sum(kept.values())
+    fits = "there would be enough space" if with_it >= needed_bytes else f"only {format_mib(with_it)} would be free"
+    return f", where earlier operations have kept {listed}: if you remove all of it, {fits}"
+
+
+# The gate `not-mounted`, which every runbook has that writes to etcd's disk or starts etcd.
+# No override exists: the next boot would cover whatever is written beneath the mount point. A person who gives up a
+# dead disk removes its entry from the node.
+
+
+def describe_missing_mounts(nodes: Mapping[str, NodeState], names: Iterable[str]) -> str:
+    """Describe the missing mounts of the named nodes; "" if they have none."""
+    return "; ".join(
+        f"on {name}, {mount.describe()}"
+        for name in sorted(nodes.keys() & set(names))
+        for mount in nodes[name].unmounted
+    )
+
+
+def build_mount_gate[Case](select: Callable[[Case], tuple[ClusterState, Iterable[str]]]) -> GateRule[Case]:
+    """Build the gate of a runbook. `select` returns the survey, and the nodes on which it writes or starts etcd."""
+
+    def check_mounts(case: Case) -> str:
+        seen, names = select(case)
+        evidence = describe_missing_mounts(seen.reachable, names)
+        return (
+            evidence and f"{evidence}. Mount the disk, which may still have the data. If it is dead, remove its entry"
+        )
+
+    return GateRule(NOT_MOUNTED, check_mounts, Override.NEVER)
+
+
+def require_mounts(seen: ClusterState, names: Iterable[str]) -> None:
+    """Raise Refusal in place of the gate, for a runbook that has no table of gates."""
+    if evidence := describe_missing_mounts(seen.reachable, names):
+        raise Refusal(f"{NOT_MOUNTED}: {evidence}; nothing was changed", next=NOT_MOUNTED_PAGE)
+
+
+# Test the login of the snapshot's time before anything is stopped, if authentication is enabled.
+#
+# A restore brings back users and passwords as they were. Without a working login the restored cluster could not be
+# verified. So etcd runs on a copy of the staged data (`quorate.node.programs.temporary_etcd`), and the account that
+# will verify logs in there first.
+
+
+def needs_login(settings: Cluster, origin: RestoreOrigin) -> bool:
+    """Tell whether the login has to be tested on staged data.
+
+    The snapshot of a member needs a login already. A restore that takes none adds the test by itself.
+    """
+    return not isinstance(origin, MemberHoldings) and bool(settings.etcd.auth or origin.auth)
+
+
+def choose_rehearsal_source(settings: Cluster, seen: ClusterState, origin: RestoreOrigin) -> MemberSource | None:
+    """Choose the first node that has an etcd program."""
+    if not needs_login(settings, origin):
+        return None
+    for member in settings.members:
+        if member.name in seen.reachable and member.name not in seen.absences.left_out:
+            with suppress(BadInput):
+                return MemberSource(
+                    member.name, STAGED, build_temporary_etcd(settings, member, seen.reachable[member.name])
+                )
+    return None
+
+
+def list_login_doubts(settings: Cluster, seen: ClusterState, origin: RestoreOrigin) -> Iterator[str]:
+    """Describe why the login to the restored cluster cannot be tested before the restore."""
+    silent = {name: each for name, each in sorted(seen.etcd.items()) if isinstance(each, NoAnswer)}
+    refused = {name: each.reason for name, each in silent.items() if each.kind == LoginRefused.kind}
+    if refused:
+        reasons = "; ".join(refused.values())
+        yield f"{', '.join(refused)} refused the login, so it is unknown whether the cluster serves: {reasons}"
+    if not needs_login(settings, origin):
+        return
+    if not (settings.etcd.auth or settings.etcd.tls):
+        yield "clients had to log in when the snapshot was taken, but the inventory has no etcd.auth"
+    elif not choose_rehearsal_source(settings, seen, origin):
+        yield "no node has an etcd program to run on the staged data, so the login cannot be tested"

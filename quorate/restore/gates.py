@@ -4,47 +4,47 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
-from quorate.cluster import history, unreadable_members
-from quorate.cluster.agreement import is_data_disputed
-from quorate.cluster.answers import NOT_ASKED, get_answer
+from quorate.cluster import history, late_answers
 from quorate.cluster.data_source import (
     MemberHoldings,
     RestoreOrigin,
     find_newcomer_evidence,
     find_newer_members,
     find_uncompared_logs,
+    is_data_disputed,
 )
-from quorate.cluster.deleted_data import is_quorum_ending
+from quorate.cluster.lost_data import is_quorum_ending
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.outside_members import OutsideSurvey, describe_running_members, describe_unchecked_members
 from quorate.cluster.power import find_power_doubts
-from quorate.cluster.state import ClusterState
+from quorate.cluster.state import NOT_ASKED, ClusterState, get_answer
+from quorate.common.errors import LoginRefused
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
 from quorate.engine.plan import Gate
-from quorate.errors import LoginRefused
+from quorate.etcd.consistency_checks import can_bump_revision
+from quorate.etcd.defragmentation import parse_quota_flag
 from quorate.etcd.members import get_minor_version, parse_vendor_version
-from quorate.etcd.revision_bump import can_bump_revision
-from quorate.etcd.space_usage import parse_quota_flag
 from quorate.etcd.tunable_flags import QUOTA_FLAG, is_tunable
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import is_inside
-from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, UNKNOWN_FLAG_KEY, UNREADABLE_FLAG_KEY
-from quorate.node.facts.flag_values import is_same_value
+from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, UNKNOWN_FLAG_KEY, UNREADABLE_FLAG_KEY, is_same_value
+from quorate.node.facts.needed_programs import UNSIGNED_TOOL_GATE
 from quorate.node.facts.probe import NodeState, UnitState
-from quorate.node.facts.stored_tool import UNSIGNED_TOOL_GATE
-from quorate.node.flags.flag_comparison import list_changed_flags, record_flags
-from quorate.node.flags.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN, is_renamed_flag
+from quorate.node.flags.unknown_flags import (
+    FLAG_ADDED_IN,
+    FLAG_DROPPED_IN,
+    is_renamed_flag,
+    list_changed_flags,
+    record_flags,
+)
 from quorate.node.programs.restore_tool import describe_missing_tool, find_restore_tool
 from quorate.restore import environment_gates
-from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
-from quorate.restore.disk_space import check_disk_space
-from quorate.restore.distribution_gates import SERVER_GATES
-from quorate.restore.file_source import describe_foreign_members
+from quorate.restore.distributions import SERVER_GATES
+from quorate.restore.environment_gates import build_mount_gate, check_disk_space, list_login_doubts
+from quorate.restore.extra_steps import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.former_members import compare_members
-from quorate.restore.login_rehearsal import list_login_doubts
-from quorate.restore.mount_gate import build_mount_gate
-from quorate.restore.untrusted_sources import UNTRUSTED_GATE
+from quorate.restore.sources import UNTRUSTED_GATE, describe_foreign_members
 
 SOURCE_TIME_ERROR_S = 1.0  # a manifest has the time in whole seconds
 
@@ -166,9 +166,7 @@ def check_members_readable(cluster: Cluster, seen: ClusterState) -> str:
 
     The gate `auth-unproved` covers refused logins.
     """
-    return unreadable_members.describe_unreadable_members(
-        cluster, seen, unreadable_members.REFUSAL_KINDS - {LoginRefused.kind}
-    )
+    return late_answers.describe_unreadable_members(cluster, seen, late_answers.REFUSAL_KINDS - {LoginRefused.kind})
 
 
 def check_nodes_reachable(case: RestoreCase) -> str:

@@ -4,20 +4,19 @@ import hashlib
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.advice import advise
 from quorate.backup.catalogue import FOLD_FOLDER, Manifest
-from quorate.cluster.answers import get_answer
 from quorate.cluster.data_source import MemberSource
-from quorate.cluster.state import ClusterState
+from quorate.cluster.state import ClusterState, get_answer
+from quorate.common.advice import advise
+from quorate.common.quantities import format_count
 from quorate.continuous.changes import Moment
+from quorate.continuous.log_moments import describe_moment_in_utc
 from quorate.continuous.log_records import get_chain_cluster_id
 from quorate.continuous.moment_survey import MomentSurvey
-from quorate.continuous.moment_text import describe_moment_in_utc
 from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource, SnapshotRef, Step
 from quorate.engine.recovery_option import RecoveryOption, build_restore_option
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
 from quorate.inventory.models import Cluster
-from quorate.text.quantities import format_count
 
 MOMENT_OPTION, BEFORE_SHRINK_OPTION = "moment", "before-shrink"
 FOLD_STEP = Step(

@@ -3,21 +3,22 @@
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from quorate.cluster.control_plane import require_supervised
 from quorate.cluster.data_source import MemberSource
 from quorate.cluster.state import ClusterState
-from quorate.cluster.supervision import require_supervised
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.operation import OperationRequest
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.machines import Component, EtcdSettings, Member
 from quorate.inventory.models import Cluster
-from quorate.node.controllers.controller_leases import list_leader_elections
+from quorate.node.controllers import list_leader_elections
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, UnitState
-from quorate.node.firewall.client_firewall import NFT_PATH, ClientFirewall
-from quorate.node.firewall.peer_firewall import (
+from quorate.node.firewall.client_firewall import (
     DISTRIBUTION_EXPIRY_S,
+    NFT_PATH,
     UNIT_EXPIRY_S,
+    ClientFirewall,
     PeerFirewall,
     has_initial_corruption_check,
 )
@@ -32,7 +33,7 @@ from quorate.node.supervision.supervised_processes import (
     get_process_kind,
 )
 from quorate.remote.command import build_node
-from quorate.runbook_table import get_operation_abilities
+from quorate.runbooks.table import get_operation_abilities
 
 CLIENT_LISTEN_FLAGS = ("listen-client-urls", "listen-client-http-urls")
 

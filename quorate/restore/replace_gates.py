@@ -5,19 +5,16 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from quorate.cluster import history
-from quorate.cluster.agreement import HashesByMember
 from quorate.cluster.control_plane import describe_duplicate_manifests, find_duplicate_manifests
-from quorate.cluster.deleted_data import find_ending_members, is_data_deleted
-from quorate.cluster.founders import list_lone_founders
+from quorate.cluster.data_source import HashesByMember
 from quorate.cluster.late_answers import explain_timed_out_reads
+from quorate.cluster.lost_data import find_ending_members, is_data_deleted, list_lone_founders
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
-from quorate.distributions.rejoin import RejoinSituation, describe_differing_keys, list_join_problems
-from quorate.distributions.server_state import ServerState
+from quorate.common.errors import BadInput, NoAnswer
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
-from quorate.errors import BadInput, NoAnswer
-from quorate.etcd.hash_comparison import describe_hashes, find_differing_members, has_hash_mismatch
+from quorate.etcd.consistency_checks import describe_hashes, find_differing_members, has_hash_mismatch
 from quorate.etcd.members import EtcdStatus, ListedMember, parse_version
 from quorate.etcd.membership import (
     UNKNOWN_MEMBER_ID,
@@ -30,12 +27,18 @@ from quorate.etcd.membership import (
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
+from quorate.node.distributions.rejoin import RejoinSituation, describe_differing_keys, list_join_problems
+from quorate.node.distributions.server_state import ServerState
 from quorate.node.facts.probe import NodeState
 from quorate.node.join.member_join import JoiningEtcd, build_joining_etcd
 from quorate.node.programs.temporary_etcd import find_etcd_program
-from quorate.restore.environment_gates import QUOTA_PART_MAX, find_certificate_problems, get_quota_bytes
+from quorate.restore.environment_gates import (
+    QUOTA_PART_MAX,
+    build_mount_gate,
+    find_certificate_problems,
+    get_quota_bytes,
+)
 from quorate.restore.gates import find_mount_problem, list_configuration_differences
-from quorate.restore.mount_gate import build_mount_gate
 
 ADDS_WITH_ONE_DOWN = ((3, 5, 30), (3, 6, 11))
 

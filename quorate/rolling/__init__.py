@@ -1,1 +1,1 @@
-"""The gates of work on one member after another, and the limits for slow disks and networks."""
+"""The runbooks that work on one member after another, such as `upgrade` and `scale`, and their gates."""

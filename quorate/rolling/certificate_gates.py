@@ -3,22 +3,107 @@
 What expired certificates or unfit keys break is no reason to refuse: their rotation is what mends it.
 """
 
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from urllib.parse import urlsplit
 
+from quorate.cluster.comparison.regressions import END_TOLERANCE_S, Announcement, announce_certificate_end
 from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer
+from quorate.common.times import format_utc_time
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
-from quorate.etcd.members import compute_quorum
-from quorate.node.facts.certificates import CLOCK_ALLOWANCE_S, DAY_S, EXPIRY_NOTICE_DAYS, Certificate
+from quorate.etcd.members import EtcdStatus, compute_quorum
+from quorate.node.facts.certificates import (
+    CLOCK_ALLOWANCE_S,
+    DAY_S,
+    EXPIRY_NOTICE_DAYS,
+    Certificate,
+    choose_lifetime_s,
+    choose_successor_validity,
+    choose_validity,
+    is_from_kubeadm,
+)
 from quorate.node.supervision.log_errors import find_last_end, reports_damage
 from quorate.node.supervision.supervised_processes import get_etcd_process, may_any_be_from_kubeadm
-from quorate.node.tls.leaf_files import LeafCertificate, NodeLeaves
+from quorate.node.tls.leaf_files import LOOPBACK_HOSTS, LeafCertificate, NodeLeaves, OtherEtcd
 from quorate.node.tls.leaf_renewal import AuthorityKey
-from quorate.rolling.certificate_ends import THIS_MACHINE, CertificateEnd, EndForecast, group_paths
-from quorate.text.times import format_utc_time
+
+# When each certificate of a rotation ends before and afterwards, and which certificates stay as they are.
+
+THIS_MACHINE = "this machine"
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateEnd:
+    """The end of a certificate and of the one that replaces it. `cut_s` is the time that its authority takes away."""
+
+    node: str
+    path: str
+    old: float
+    new: float
+    cut_s: float = 0.0
+
+    def describe(self) -> str:
+        return f"{self.node}: {self.path} ends {format_utc_time(self.new)} instead of {format_utc_time(self.old)}"
+
+
+@dataclass(frozen=True, slots=True)
+class EndForecast:
+    """Computes the ends as the step that signs will."""
+
+    now: float
+    static_etcd: bool
+    static_api: bool
+    new_authority: bool = False
+
+    def compute_end(self, node: str, path: str, old: Certificate, authority: Certificate) -> CertificateEnd:
+        former = authority.validity
+        kubeadm = is_from_kubeadm(old, static_etcd=self.static_etcd, static_api=self.static_api)
+        successor = choose_successor_validity(former, self.now) if self.new_authority else None
+        new = choose_validity(old.validity, former, self.now, successor=successor, kubeadm=kubeadm)
+        wanted_s = choose_lifetime_s(old.validity, former, self.now, kubeadm=kubeadm)
+        return CertificateEnd(node, path, old.not_after, new.ends, max(0.0, new.begins + wanted_s - new.ends))
+
+
+def announce_earlier_ends(ends: Iterable[CertificateEnd]) -> tuple[Announcement, ...]:
+    return tuple(
+        announce_certificate_end(each.node, each.path, old=each.old, new=each.new)
+        for each in ends
+        if each.new < each.old - END_TOLERANCE_S
+    )
+
+
+def summarize_ends(ends: tuple[CertificateEnd, ...], cluster: str) -> Iterator[str]:
+    """Tell when the first new certificate ends, and whether the authority has cut any short."""
+    if not ends:
+        return
+    first = min(ends, key=lambda each: each.new)
+    summary = f"the first of the new certificates ends {format_utc_time(first.new)}"
+    if cut := [each for each in ends if each.cut_s >= 1]:
+        most_s = max(each.cut_s for each in cut)
+        lost = f"up to {most_s / DAY_S:.0f} days" if most_s >= 2 * DAY_S else "less than 2 days"
+        summary += (
+            f"; {len(cut)} of {len(ends)} end with their authority, which shortens them by {lost}. "
+            f"`quorate rotate-authority {cluster}` replaces it"
+        )
+    yield summary
+
+
+def group_paths(files: Iterable[tuple[str, str]]) -> str:
+    """Format pairs of node and path; nodes with the same paths are named together."""
+    by_node: dict[str, dict[str, None]] = {}
+    for node, path in files:
+        by_node.setdefault(node, {})[path] = None
+    by_paths: dict[str, list[str]] = {}
+    for node, paths in by_node.items():
+        by_paths.setdefault(", ".join(paths), []).append(node)
+    return "; ".join(f"{paths} on {', '.join(nodes)}" for paths, nodes in by_paths.items())
+
+
+# The gates of a rotation of certificates: reasons to refuse it before anything is changed.
 
 RECENT_BACKUP_S = DAY_S  # longer than for work on data: a rotation changes none
 NO_GAIN_DAYS = 180.0  # if the authority has more left, a rotation that gains no time is meant to replace keys
@@ -221,3 +306,81 @@ ROTATION_GATES: GateTable[RotationContext] = (
     GateRule("no-backup", check_backup, Override.ALLOWED),
 )
 ROTATION_GATE_IDS = list_gate_ids(ROTATION_GATES)
+
+
+# Decide what a new authority means for other processes that use the files of the present one.
+# A second etcd is restarted with the members, if all of it runs beside them. Any other process would be locked out.
+
+OtherStatuses = Mapping[OtherEtcd, EtcdStatus | NoAnswer]
+
+
+@dataclass(frozen=True, slots=True)
+class SharedFiles:
+    """The certificates on each node, the authority that is replaced, and what the other etcd processes answered."""
+
+    found: Mapping[str, NodeLeaves]
+    public_key: str
+    statuses: OtherStatuses
+
+    @property
+    def restarted(self) -> tuple[OtherEtcd, ...]:
+        """The other etcd processes that can be restarted one after another."""
+        return tuple(
+            replace(each, cluster_id=status.cluster_id)
+            for name, node in sorted(self.found.items())
+            for each in node.other_etcds
+            if each.unit in self._list_users(name) and not explain_restart_obstacle(each, self.statuses)
+            if isinstance(status := self.statuses[each], EtcdStatus)
+        )
+
+    def list_locked_out(self) -> Iterator[str]:
+        """Describe each process that uses a file of the authority and cannot be restarted."""
+        for name, node in sorted(self.found.items()):
+            etcds = {each.unit: each for each in node.other_etcds}
+            for title, paths in self._list_users(name).items():
+                reason = (
+                    explain_restart_obstacle(etcds[title], self.statuses)
+                    if title in etcds
+                    else "Quorate does not restart it"
+                )
+                if reason:
+                    yield f"{title} on {name} uses {', '.join(paths)}, and {reason}"
+
+    def is_restarted(self, url: str) -> bool:
+        """Return whether a client URL is one of an etcd that is restarted."""
+        known = [
+            urlsplit(each)
+            for other in self.restarted
+            if isinstance(status := self.statuses[replace(other, cluster_id="")], EtcdStatus)
+            for row in status.members
+            for each in row.client_urls
+        ]
+        asked = urlsplit(url)
+        return any(each.port == asked.port and asked.hostname in {each.hostname, *LOOPBACK_HOSTS} for each in known)
+
+    def _list_users(self, name: str) -> dict[str, tuple[str, ...]]:
+        node = self.found[name]
+        return list_users_of(node, node.list_files_of(self.public_key))
+
+
+def explain_restart_obstacle(other: OtherEtcd, statuses: OtherStatuses) -> str:
+    """Say why a second etcd cannot be restarted in turn with the other members of its cluster; "" if it can."""
+    status = statuses.get(other, NoAnswer("it was not asked"))
+    if isinstance(status, NoAnswer):
+        return f"it serves no read to Quorate: {status.reason}"
+    answering = {
+        each.member_id
+        for each in statuses.values()
+        if isinstance(each, EtcdStatus) and each.cluster_id == status.cluster_id
+    }
+    missing = sorted(row.name or row.id for row in status.members if row.id not in answering)
+    return f"its cluster also has {', '.join(missing)}, which is down or runs elsewhere" if missing else ""
+
+
+def list_users_of(node: NodeLeaves, files: Collection[str]) -> dict[str, tuple[str, ...]]:
+    """List those of these files that each other unit, pod or process uses."""
+    used: dict[str, tuple[str, ...]] = {}
+    for user in node.users:
+        if paths := [path for path in user.paths if path in files]:
+            used[user.title] = tuple(dict.fromkeys((*used.get(user.title, ()), *paths)))
+    return used

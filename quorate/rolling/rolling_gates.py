@@ -7,18 +7,17 @@ from quorate.backup.catalogue import Manifest
 from quorate.cluster import history
 from quorate.cluster.late_answers import explain_timed_out_reads, list_late_members
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer
 from quorate.engine.gates import GateRule, GateTable, Override
 from quorate.engine.operation import OperationRequest
-from quorate.errors import NoAnswer
+from quorate.etcd.consistency_checks import describe_hashes, has_hash_mismatch
 from quorate.etcd.defragmentation import list_nospace_members
-from quorate.etcd.hash_comparison import describe_hashes, has_hash_mismatch
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, get_minor_version
 from quorate.etcd.membership import find_member_row, get_member_list
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, UnitState
-from quorate.restore.environment_gates import check_duplicate_manifests, check_kubelets
-from quorate.restore.mount_gate import build_mount_gate
+from quorate.restore.environment_gates import build_mount_gate, check_duplicate_manifests, check_kubelets
 
 RECENT_BACKUP_S = 3600.0
 

@@ -1,1 +1,1 @@
-"""One file for each runbook: its steps, its plan, and the value `PROCEDURE` that its row names."""
+"""The table of runbooks. Each has one row, and its steps and its planner are in the folder of its subject."""

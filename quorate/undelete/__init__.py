@@ -1,1 +1,1 @@
-"""The rules of an undelete: which objects it creates, whether it may write records, and what is not back."""
+"""The runbooks `undelete` and `revert`, and `extract`: what is brought back, in which way, and what is not back."""

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from quorate.engine.undeletion import (
     ObjectName,
     Omission,
@@ -15,10 +15,9 @@ from quorate.engine.undeletion import (
 )
 from quorate.kubernetes.claim_volumes import STATEFUL_SET, BoundClaim, UnselectedClaim, give_up_volume
 from quorate.kubernetes.kinds import KubeObject, get_group_kind
-from quorate.kubernetes.namespace_contents import ObjectRemark
+from quorate.kubernetes.manifest_cleanup import CREATING_MANAGER
 from quorate.kubernetes.recreation import KIND_RANKS, RecreatedObject, Recreation
-from quorate.kubernetes.skipped_objects import HISTORY_KINDS
-from quorate.kubernetes.written_fields import CREATING_MANAGER
+from quorate.kubernetes.skipped_objects import HISTORY_KINDS, ObjectRemark
 
 DEFINITION_KIND = "CustomResourceDefinition"
 CONTAINER_KINDS = frozenset({"Namespace", DEFINITION_KIND})  # other objects cannot be created before them

@@ -1,25 +1,22 @@
 """Find what is missing or differs from the former state, and the command that mends it. Both ways use this."""
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from functools import cached_property
 
-from quorate.advice import Advice, advise, decode_advice
+from quorate.common.advice import Advice, advise, decode_advice
 from quorate.continuous.object_keys import HELM_RELEASE_PREFIX
 from quorate.engine.undeletion import ObjectName, Omission, Undeletion, name_claim_data
-from quorate.kubernetes.finished_objects import is_finished
 from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind, get_labels
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
-from quorate.kubernetes.object_content import compare_content
+from quorate.kubernetes.object_content import compare_content, get_field
 from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
-from quorate.kubernetes.scaled_fields import get_field
-from quorate.kubernetes.skipped_objects import HISTORY_KINDS
+from quorate.kubernetes.skipped_objects import HISTORY_KINDS, is_finished
 from quorate.kubernetes.stored_objects import UNNAMED
-from quorate.runbook_table import get_abilities
+from quorate.runbooks.table import get_abilities
 from quorate.undelete.comparison import LiveState, index_objects, is_superseded, name_object, name_volume
-from quorate.undelete.job_clocks import OVERDUE_REASON, find_expired, is_overdue
-from quorate.undelete.pod_versions import REVISION_LABEL, get_pod_version
-from quorate.undelete.selection import has_custom_status, is_custom_object
+from quorate.undelete.selection import REVISION_LABEL, get_pod_version, has_custom_status, is_custom_object
 
 MISSING_REASON = "it is missing, or is being deleted again"
 FORMER_POD_EFFECT = "it comes back at its version, which is not its workload's newest"
@@ -240,3 +237,44 @@ def advise_mending(lost: Iterable[Omission]) -> Advice:
         each for each in commands if (each.command, each.arguments[:-1]) == (first.command, first.arguments[:-1])
     )
     return Advice(first.command, (*first.arguments[:-1], *dict.fromkeys(each.arguments[-1] for each in alike)))
+
+
+# The clocks of Jobs. A record has its former times, and these have run on while the Job was deleted.
+
+EXPIRED_REASON = "the `ttlSecondsAfterFinished` of the Job are over, so Kubernetes would delete it at once"
+OVERDUE_REASON = "its `activeDeadlineSeconds` are over, so it fails at once; to run it again, create it anew"
+
+
+def find_end_time(job: KubeObject) -> str:
+    conditions = job.get("status", {}).get("conditions") or ()
+    ends = (
+        each for each in conditions if each.get("type") in {"Complete", "Failed"} and each.get("status") == "True"
+    )
+    return next((each.get("lastTransitionTime") or "" for each in ends), "")
+
+
+def find_expired(objects: Mapping[ObjectName, RecreatedObject], now: float) -> set[ObjectName]:
+    """Find the expired Jobs, and what only these own."""
+    uids = {each.old_uid for each in objects.values() if is_expired(each.former, now)}
+    return {
+        name
+        for name, each in objects.items()
+        if each.old_uid in uids or (each.owners and all(owner["uid"] in uids for owner in each.owners))
+    }
+
+
+def is_expired(each: KubeObject, now: float) -> bool:
+    """Tell whether this is a finished Job whose time to live is over."""
+    is_job = get_group_kind(each) == ("batch", "Job")
+    return is_job and has_passed(find_end_time(each), each["spec"].get("ttlSecondsAfterFinished"), now)
+
+
+def is_overdue(each: KubeObject, now: float) -> bool:
+    """Tell whether this is a running Job whose deadline has passed."""
+    if get_group_kind(each) != ("batch", "Job") or find_end_time(each) or each["spec"].get("suspend"):
+        return False
+    return has_passed(each.get("status", {}).get("startTime"), each["spec"].get("activeDeadlineSeconds"), now)
+
+
+def has_passed(since: str | None, duration_s: int | None, now: float) -> bool:
+    return bool(since and duration_s is not None and datetime.fromisoformat(since).timestamp() + duration_s <= now)

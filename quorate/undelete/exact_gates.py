@@ -9,10 +9,13 @@ from dataclasses import dataclass, field
 
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.state import Lineage
+from quorate.common.errors import NoAnswer
+from quorate.common.quantities import join_first
 from quorate.engine.gates import GateRule, Override
-from quorate.errors import NoAnswer
+from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
+from quorate.inventory.models import Cluster
 from quorate.kubernetes.encryption import EncryptionConfig
-from quorate.text.quantities import join_first
+from quorate.remote.command import format_root_shell
 
 NAMES_SHOWN = 3
 SUPER_ADMIN_FILE = "/etc/kubernetes/super-admin.conf"
@@ -84,3 +87,20 @@ def list_ancestor_ids(cluster_id: str, lineages: Iterable[Lineage]) -> set[str]:
         ids.add(cluster_id)
         cluster_id = earlier.get(cluster_id, cluster_id)
     return ids
+
+
+# The way out for an administrator of kubeadm whose role binding is deleted. Quorate only prints the command.
+
+ADMINS = "kubeadm:cluster-admins"
+ADMIN_BINDING_KEY = f"/registry/clusterrolebindings/{ADMINS}".encode()
+
+
+def offer_admin_binding(settings: Cluster, nodes: Mapping[str, object]) -> tuple[RecoveryOption, ...]:
+    """Offer to create the binding as kubeadm does, on the first node that has the stronger kubeconfig."""
+    node = next((name for name, each in nodes.items() if isinstance(each, ControlNode) and each.has_super_admin), "")
+    if not node:
+        return ()
+    creation = f"create clusterrolebinding {ADMINS} --clusterrole cluster-admin --group {ADMINS}"
+    command = f"{format_root_shell(settings, node)} kubectl --kubeconfig {SUPER_ADMIN_FILE} {creation}"
+    what = f"the role binding {ADMINS} is missing: create it again with {SUPER_ADMIN_FILE} of {node}"
+    return (RecoveryOption("admin-binding", what, NO_LOSS, command, node),)

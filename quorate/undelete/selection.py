@@ -3,9 +3,12 @@
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from difflib import get_close_matches
+from itertools import accumulate
 from typing import Any
 
-from quorate.continuous.authors import AUTOMATIC_LABEL
+from quorate.common.errors import BadInput
+from quorate.continuous.authors import AUTOMATIC_LABEL, AuthorKind
+from quorate.continuous.bursts import Burst, BurstAction
 from quorate.continuous.object_keys import (
     DEFINITIONS,
     NAMESPACES,
@@ -14,12 +17,20 @@ from quorate.continuous.object_keys import (
     format_object_key,
     parse_object_key,
 )
-from quorate.engine.undeletion import FormerState
-from quorate.errors import BadInput
+from quorate.engine.undeletion import FormerState, UndeleteChoice
 from quorate.kubernetes.claim_volumes import CLAIM, STATEFUL_SET, is_claim_of, list_bound_claims
-from quorate.kubernetes.kinds import KubeObject, get_annotations, get_controller, get_group_kind, get_labels
+from quorate.kubernetes.kinds import (
+    KubeObject,
+    ObjectKind,
+    ObjectSelector,
+    get_annotations,
+    get_controller,
+    get_group_kind,
+    get_labels,
+    list_object_kinds,
+    parse_custom_kind,
+)
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE, clean_object, describe_cleanup
-from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
 from quorate.kubernetes.recreation import (
     RecreatedObject,
     Recreation,
@@ -36,12 +47,13 @@ from quorate.kubernetes.skipped_objects import (
     DELETED_REASON,
     FINISHED_REASON,
     RECREATED_REASON,
+    REPLICA_SET,
     TERMINATING_REASON,
     UNREAD_KINDS,
+    NamespaceContents,
+    ObjectRemark,
     SkipRules,
 )
-from quorate.undelete.cluster_kinds import parse_stored_kind
-from quorate.undelete.pod_versions import find_former_versions, get_pod_version
 
 FormerObjects = Mapping[ObjectKey, KubeObject]
 WITHHELD_RESOURCES = {
@@ -313,3 +325,143 @@ def merge_recreations(parts: Sequence[Recreation]) -> Recreation:
     }
     objects = {each.key: each for each in joined.pop("objects")}.values()
     return Recreation(tuple(sorted(objects, key=lambda each: get_creation_rank(each.manifest))), **joined)
+
+
+# The kinds of objects that belong to no namespace.
+
+
+def list_cluster_kinds(resources: Mapping[str, Any]) -> tuple[ObjectKind, ...]:
+    """List the kinds of one group and version that have no namespace, and that can be listed and created."""
+    swapped = [{**each, "namespaced": not each["namespaced"]} for each in resources["resources"]]
+    return list_object_kinds({**resources, "resources": swapped})
+
+
+def parse_stored_kind(definition: KubeObject) -> ObjectKind | None:
+    """Return the kind that a definition of either scope stores; None if it serves no version."""
+    return parse_custom_kind({**definition, "spec": {**definition["spec"], "scope": "Namespaced"}})
+
+
+def select_cluster_kinds(words: tuple[str, ...], kinds: tuple[ObjectKind, ...]) -> Iterator[ObjectSelector]:
+    """Parse `KIND` and `KIND/NAME`; BadInput suggests similar kinds."""
+    for word in words:
+        asked, _, name = word.partition("/")
+        meant = [kind for kind in kinds if kind.called(asked)]
+        if not meant:
+            known = sorted({kind.plural for kind in kinds})
+            similar = ", ".join(get_close_matches(asked.lower(), known, 3) or known)
+            raise BadInput(f"this backup has no {asked!r} outside of namespaces; similar kinds: {similar}")
+        yield from (ObjectSelector(kind, name) for kind in meant)
+
+
+# Pods of a former version. Their controller would create them from its newest one, so they come back themselves.
+
+REVISION_LABEL, ROLLOUT_ANNOTATION = "controller-revision-hash", "deployment.kubernetes.io/revision"
+CONTROLLER_REVISION = ("apps", "ControllerRevision")
+
+
+def get_pod_version(pod: KubeObject) -> str:
+    """Return the version of a pod of a StatefulSet or a DaemonSet; "" for any other object."""
+    return str(get_labels(pod).get(REVISION_LABEL, "")) if get_group_kind(pod) == ("", "Pod") else ""
+
+
+def find_former_versions(objects: Iterable[KubeObject]) -> set[str]:
+    """Find the uids of the pods, and of the ReplicaSets with pods, that lack their workload's newest version."""
+    owned = [(each, owner["uid"]) for each in objects if (owner := get_controller(each))]
+    history = [pair for pair in owned if get_group_kind(pair[0]) in {CONTROLLER_REVISION, REPLICA_SET}]
+    newest = {uid: each for each, uid in sorted(history, key=lambda pair: get_rollout_number(pair[0]))}
+    return {each["metadata"]["uid"] for each, uid in owned if uid in newest and is_older(each, newest[uid])}
+
+
+def is_older(each: KubeObject, newest: KubeObject) -> bool:
+    if get_group_kind(each) == REPLICA_SET:
+        return each is not newest and bool(each["spec"].get("replicas"))
+    # The pod of a StatefulSet has the name of its revision, and that of a DaemonSet has the hash.
+    return get_pod_version(each) not in {"", newest["metadata"]["name"], get_labels(newest).get(REVISION_LABEL)}
+
+
+def get_rollout_number(each: KubeObject) -> int:
+    number = str(each.get("revision") or get_annotations(each).get(ROLLOUT_ANNOTATION, ""))
+    return int(number) if number.isdecimal() else 0
+
+
+# What an undelete looks for in the change log and in backups.
+
+KEY_NAMES_BYTES_MAX = 1 << 20  # a request has the names twice, and has to fit into one payload
+
+
+def is_wanted(key: bytes, choice: UndeleteChoice, selector: str = "") -> bool:
+    """Tell whether a key is under the prefix, or is in the namespace and fits the selector."""
+    if choice.prefix:
+        return key.startswith(choice.prefix.encode())
+    name = parse_object_key(key)
+    return bool(
+        name and (name.may_be_selected(choice.namespace, selector) if selector else name.scope == choice.namespace)
+    )
+
+
+def has_targets(keys: Iterable[bytes], choice: UndeleteChoice) -> bool:
+    """Tell whether a state has all named objects; else whether it has the namespace, or a key under the prefix."""
+    named = {each for each in choice.selectors if "/" in each} or {
+        f"{NAMESPACES}/{choice.namespace}" if choice.namespace else ""
+    }
+    endings = tuple(each.partition("/")[2].encode() for each in named)
+    likely = [key for key in keys if key.endswith(endings)]
+    return all(any(is_wanted(key, choice, each) for key in likely) for each in named)
+
+
+def list_wanted_keys(burst: Burst, choice: UndeleteChoice, selector: str = "") -> set[bytes]:
+    return {
+        key
+        for key in (*burst.targets, *(burst.keys if selector or choice.deletion else ()))
+        if is_wanted(key, choice, selector)
+    }
+
+
+def list_open_deletions(bursts: Sequence[Burst], choice: UndeleteChoice, selector: str = "") -> list[Burst]:
+    """List a person's deletions of what is still missing, the newest first, back to that of the namespace."""
+    found = list[Burst]()
+    for burst in reversed(bursts):
+        missing = list_wanted_keys(burst, choice, selector) - burst.recreated
+        if missing and (selector or not all(map(is_helm_release, missing - burst.routine))):
+            found.append(burst)
+        if (burst.place.action, burst.place.namespace) == (BurstAction.NAMESPACE_DELETED, choice.namespace):
+            break
+    return found
+
+
+def is_helm_release(key: bytes) -> bool:
+    """Tell whether the key is a version of a release. Each upgrade may delete the oldest one."""
+    return bool((name := parse_object_key(key)) and name.is_helm_release)
+
+
+def choose_deletion(bursts: Sequence[Burst], choice: UndeleteChoice, selector: str = "") -> Burst | None:
+    """Choose the last deletion of what is missing. If nothing is missing, choose the last one, to compare with it."""
+    fitting = [each for each in reversed(bursts) if list_wanted_keys(each, choice, selector)]
+    personal = [each for each in fitting if selector or each.author is AuthorKind.PERSON]
+    last = next(iter(personal or fitting), None)
+    return last if "/" in selector else next(iter(list_open_deletions(bursts, choice, selector)), last)
+
+
+def list_deleted_keys(burst: Burst) -> tuple[str, ...]:
+    """List the targets for a request. A namespace stands for its objects, and no key for a very large prefix."""
+    targets = burst.targets or burst.keys
+    if burst.place.prefix is not None:
+        keys = select_fitting_keys(targets)
+        return keys if len(keys) == len(targets) else ()
+    names = ((key, name) for key in targets if (name := parse_object_key(key)))
+    return tuple(
+        decode_key(key)
+        for key, name in names
+        if name.is_helm_release or burst.targets.keys().isdisjoint(name.container_keys)
+    )
+
+
+def select_fitting_keys(keys: Collection[bytes]) -> tuple[str, ...]:
+    """Select the first keys, as far as their names fit into one operation."""
+    sizes = accumulate(map(len, keys))
+    return tuple(decode_key(key) for key, size in zip(keys, sizes, strict=True) if size <= KEY_NAMES_BYTES_MAX)
+
+
+def was_terminating(recreation: Recreation) -> bool:
+    """Tell whether the namespace was being deleted in this state, so that some of its objects may be gone."""
+    return any(each.kind == "Namespace" and each.reason == TERMINATING_REASON for each in recreation.changed)

@@ -7,8 +7,8 @@ from typing import cast
 import pytest
 
 from activities.cluster.api_rights import ApiRights, read_kubeadm_config
-from activities.cluster.tunnels import ForwardedApis, Tunnels
-from quorate.errors import Denied, Forbidden, QuorateError, Refusal, Unreachable
+from activities.cluster.queries import ForwardedApis, Tunnels
+from quorate.common.errors import Denied, Forbidden, QuorateError, Refusal, Unreachable
 from quorate.inventory.machines import EtcdSettings, Kubernetes
 from quorate.ports import ApiServerClient, ApiServerClients
 from tests.support.demo_cluster import inventory

@@ -3,10 +3,9 @@
 from datetime import timedelta
 from itertools import pairwise
 
-from activities.engine.attempt_times import AttemptTimes
-from activities.engine.error_mapping import to_application_error
+from activities.engine.interceptors import AttemptTimes, to_application_error
+from quorate.common.errors import CommandFailed, Refusal, Unreachable
 from quorate.engine.step_budget import UNATTENDED_TIME, compute_step_budget_s
-from quorate.errors import CommandFailed, Refusal, Unreachable
 
 
 def test_step_time_includes_attempts_and_pauses() -> None:

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.local.audit_files import KEPT_JOURNALS, FileJournal, FileJournals
-from quorate.audit import AuditedAct, find_broken_records, is_chain_sealed, mask_secrets
-from quorate.converge import ActRun
-from quorate.errors import Failed
+from quorate.common.audit import AuditedAct, find_broken_records, is_chain_sealed, mask_secrets
+from quorate.common.converge import ActRun
+from quorate.common.errors import Failed
 from worker.service.records.audit_trail import verify_record
 from worker.service.text.audit import describe_intact_trail
 from worker.state.operation_record import OperationRecord

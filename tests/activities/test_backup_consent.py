@@ -11,17 +11,17 @@ import pytest
 from quorate.backup.bundle import UNLISTED_API_SERVERS
 from quorate.backup.catalogue import Encryption, Manifest, ManifestBundle, load_manifests
 from quorate.backup.encryption_consent import UNENCRYPTED_FINDING, UNENCRYPTED_LINE, has_unencrypted_backups
-from quorate.backup.manifest_signature import sign_manifest
+from quorate.backup.recovery_kit import has_ca_keys, lacked_ca_keys
 from quorate.backup.request import ApiMachine, BackupRequest
-from quorate.backup.site_loss import has_ca_keys, lacked_ca_keys
-from quorate.engine.exposed_secrets import SUDO_CONSENT_NOTE, describe_exposed_secrets, name_exposed_secrets
+from quorate.backup.signatures import sign_manifest
+from quorate.common.errors import NotApproved, Refusal
+from quorate.engine.gates import SUDO_CONSENT_NOTE, describe_exposed_secrets, name_exposed_secrets
 from quorate.engine.operation import OperationRequest, consent_to_sudo_log
 from quorate.engine.options import RestoreOptions
-from quorate.errors import NotApproved, Refusal
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT, UNENCRYPTED_CONSENT, Backup
 from quorate.remote.command import build_node
 from quorate.remote.sudo_log import build_sudo_log_refusal
-from quorate.runbooks.rolling_plan import BACKUP_STEP
+from quorate.rolling.rolling_plan import BACKUP_STEP
 from tests.fakes.machine import Machine
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile

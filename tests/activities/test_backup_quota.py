@@ -14,11 +14,11 @@ import pytest
 from activities.adapters.etcd.metrics import EtcdMetrics
 from activities.adapters.etcd.watch import GrpcWatchedMembers
 from activities.backup.member_stream import read_quota_flag
-from activities.continuous.drainable_stream import DrainableStream
 from activities.continuous.fold_file import RESERVE_BYTES
+from activities.continuous.quota_guard import DrainableStream
 from deploy.lab.process import poll_until
-from quorate.database.snapshot_check import PIECE_BYTES
-from quorate.errors import Failed, NearQuota, Unreachable
+from quorate.common.errors import Failed, NearQuota, Unreachable
+from quorate.etcd.database.snapshot_check import PIECE_BYTES
 from quorate.etcd.stream_room import has_nospace
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun

@@ -16,15 +16,15 @@ import pytest
 
 from activities.adapters.etcd.metrics import EtcdMetrics, parse_disk, parse_latencies
 from activities.adapters.stores.directory_store import DirectoryStore
-from activities.backup.throttle import BackupThrottle
+from activities.backup.member_stream import BackupThrottle
 from activities.links import MeasuredLinks
 from activities.streams.pipeline import RateLimit, StreamGuards
 from deploy.lab.process import poll_until
 from quorate.backup.member_choice import choose_backup_member
-from quorate.errors import Denied, QuorateError, Refusal, Unreachable
-from quorate.etcd.disk_latency import BEFORE_S, FSYNCS_MIN, DiskStats, compute_usual_fsync_s, is_disk_slow
+from quorate.common.errors import Denied, QuorateError, Refusal, Unreachable
+from quorate.common.link import Link
+from quorate.etcd.latencies import BEFORE_S, FSYNCS_MIN, DiskStats, compute_usual_fsync_s, is_disk_slow
 from quorate.etcd.members import EtcdTarget
-from quorate.link import Link
 from quorate.ports import DiskStatsReader
 from tests.fakes.disks import FakeDisks
 from tests.support.backup_steps import HEALTHY_MEMBERS, BackupRun, InlineThreads, filled_cluster

@@ -12,14 +12,14 @@ import zstandard
 from temporalio.testing import ActivityEnvironment
 
 from activities.restore.bootstrap_activities import BootstrapActivities
+from quorate.common.errors import CommandFailed, Refusal
 from quorate.engine.approved_plan import BundleRef
 from quorate.engine.plan import Plan
-from quorate.errors import CommandFailed, Refusal
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES, list_bootstrap_paths
 from quorate.node.leftovers import LeftoverRemoval, build_kept_pair_listing, parse_kept_pairs
 from quorate.node.supervision.distribution_unit import K3sUnit
-from quorate.restore.bootstrap_steps import TOKEN_STEP, add_bootstrap_steps
-from quorate.runbooks.restore import RESTORE_STEPS
+from quorate.restore.distributions import TOKEN_STEP, add_bootstrap_steps
+from quorate.restore.runbook import RESTORE_STEPS
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.demo_plans import plan, snapshot_ref
 from tests.support.journal import MemoryJournal

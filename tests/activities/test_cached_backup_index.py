@@ -7,16 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.crypto.signatures import SshSignatures, load_signing_key
 from activities.adapters.local.sqlite_store_cache import SqliteStoreCache
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.cluster.cached_backup_index import FRESH_S, PAGE, CachedBackupIndex, ComparedIndex
 from activities.engine.store_wrappers import CacheInvalidatingStore
 from quorate.backup.catalogue import Manifest, load_backup_index
-from quorate.backup.manifest_signature import find_signature_problem
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.errors import Archived, Failed, Missing, Unreachable
+from quorate.backup.signatures import find_signature_problem
+from quorate.common.errors import Archived, Failed, Missing, Unreachable
 from quorate.ports import CachedStore, RememberedManifest, StoredObject
 from tests.fakes.memory import PlainMemory
 from tests.fakes.store import MemoryStore

@@ -13,18 +13,17 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.crypto.x509_renewal import X509Composer
+from activities.adapters.crypto.x509 import X509Composer, X509Reader
 from activities.adapters.local.credential_files import LocalCredentialFiles
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.rolling.certificate_rotation import CertificateActivities, list_served_pairs
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import Authority, build_subject, create_authority, sign_authority
-from quorate.converge import Receipt
+from quorate.common.converge import Receipt
+from quorate.common.errors import DidNotConverge, QuorateError, Refusal
 from quorate.engine.approved_plan import NodePlan
 from quorate.engine.plan import Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-from quorate.errors import DidNotConverge, QuorateError, Refusal
 from quorate.etcd.members import EtcdTarget
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
 from quorate.node.supervision.static_pod import StaticPod

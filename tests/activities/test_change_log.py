@@ -10,7 +10,8 @@ import pytest
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.change_log import ChangeLog
-from quorate.backup.cluster_listing import list_cluster_objects
+from quorate.backup.store_listing import list_cluster_objects
+from quorate.common.errors import Corrupt, Denied
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.log_index import select_cover
 from quorate.continuous.moment_choice import MomentChoice
@@ -22,7 +23,6 @@ from quorate.continuous.segment import (
     compute_first_hash,
     decode_records,
 )
-from quorate.errors import Corrupt, Denied
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import append_log, build_change_log, make_transactions, write_log

@@ -8,9 +8,9 @@ import urllib3
 
 from activities.adapters.kube_api import KubeApi
 from activities.cluster.cluster_observer import check_api_server
-from quorate.comparison.observations import NO_SECRETS, NOT_READY, SERVING, STARTING
-from quorate.errors import Forbidden, QuorateError, Unreachable
-from quorate.kubernetes.readiness import describe_failed_checks
+from quorate.cluster.comparison.observations import NO_SECRETS, NOT_READY, SERVING, STARTING
+from quorate.common.errors import Forbidden, QuorateError, Unreachable
+from quorate.kubernetes.api_health import describe_failed_checks
 
 NO_ETCD = Unreachable(describe_failed_checks("[+]ping ok\n[-]etcd failed"))
 NO_INFORMERS = Unreachable(describe_failed_checks("[+]etcd ok\n[-]informer-sync failed"))

@@ -11,11 +11,11 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.local.audit_files import FileJournals
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.queries import ForwardedApis
 from activities.restore.control_plane_check import ControlPlaneActivities, is_stale, list_other_nodes
-from quorate.converge import Receipt
-from quorate.errors import Denied, DidNotConverge, Forbidden, Refusal, Unreachable
-from quorate.node.controllers.controller_leases import LeaderElection
+from quorate.common.converge import Receipt
+from quorate.common.errors import Denied, DidNotConverge, Forbidden, Refusal, Unreachable
+from quorate.node.controllers import LeaderElection
 from quorate.node.supervision.log_errors import choose_cause_line
 from quorate.ports import ControllerLease, KubeNode
 from quorate.remote.command import Command, Node

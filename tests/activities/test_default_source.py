@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from quorate.backup.catalogue import load_manifests
-from quorate.backup.manifest_signature import sign_manifest
+from quorate.backup.signatures import sign_manifest
+from quorate.common.errors import Refusal
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
-from quorate.errors import Refusal
 from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
 from tests.support.demo_cluster import inventory
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY

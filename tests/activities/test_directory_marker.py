@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.stores.directory_marker import MARKER_FILE
-from activities.adapters.stores.directory_store import DirectoryStore
-from quorate.errors import AlreadyThere, Unreachable
+from activities.adapters.stores.directory_store import MARKER_FILE, DirectoryStore
+from quorate.common.errors import AlreadyThere, Unreachable
 
 USES: dict[str, Callable[[DirectoryStore], object]] = {
     "ls": lambda store: store.ls("prod/"),

@@ -10,10 +10,10 @@ import pytest
 
 from activities.cluster.discovery import AskForHosts, ClusterDiscovery, NodeFileSecrets, format_node_reference
 from activities.engine.audited import AuditedHosts
-from quorate.audit import AuditedAct
-from quorate.converge import ActRun
-from quorate.discovery.node_survey import VisitedNode, build_roster
-from quorate.errors import Denied, LoginRefused, NoAnswer, NotApproved, NotForwarded, Unreachable
+from quorate.cluster.discovery.node_survey import VisitedNode, build_roster
+from quorate.common.audit import AuditedAct
+from quorate.common.converge import ActRun
+from quorate.common.errors import Denied, LoginRefused, NoAnswer, NotApproved, NotForwarded, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.facts.processes import ETCD_PROGRAM

@@ -15,22 +15,22 @@ import pytest
 from temporalio.exceptions import CancelledError
 from temporalio.testing import ActivityEnvironment
 
-from activities.adapters.stores.slow_link import resume_download
+from activities.adapters.stores.transfers import resume_download
 from activities.attempt import Attempt, report_progress, show_transfer, track_transfer
-from activities.cluster.link_survey import LinkSurveyor
-from activities.engine import attempt_limit
-from activities.engine.attempt_limit import AttemptTimeoutError, run_attempt
+from activities.cluster.link_watch import LinkSurveyor
+from activities.engine import interceptors
+from activities.engine.interceptors import AttemptTimeoutError, run_attempt
 from activities.links import MeasuredLinks
-from activities.streams.compression import compress_zstd
+from activities.streams.codecs import compress_zstd
 from activities.streams.node_upload import FileSource, send_file
 from activities.streams.pipeline import StreamGuards
 from deploy.lab.load import build_value
-from quorate.converge import ActRun, ActsDone
-from quorate.errors import CommandFailed, Unreachable
-from quorate.link import MIB, Link
-from quorate.node.data.incoming_file import GZIP, IncomingFile
-from quorate.restore.estimates import RestoreVolume, estimate_restore
-from quorate.runbooks.restore import MEMBER_SNAPSHOT_STEPS, RESTORE_STEPS
+from quorate.common.converge import ActRun, ActsDone
+from quorate.common.errors import CommandFailed, Unreachable
+from quorate.common.link import MIB, Link
+from quorate.node.data.free_space import GZIP, IncomingFile
+from quorate.restore.outage import RestoreVolume, estimate_restore
+from quorate.restore.runbook import MEMBER_SNAPSHOT_STEPS, RESTORE_STEPS
 from tests.support.clock import ManualClock
 from worker.service.text.steps import ByteRates, PlaceActivity
 
@@ -40,7 +40,7 @@ DATA = build_value(1, 1, MIB)
 
 @pytest.fixture(autouse=True)
 def quick_checks(monkeypatch):
-    monkeypatch.setattr(attempt_limit, "CHECK_S", 0)
+    monkeypatch.setattr(interceptors, "CHECK_S", 0)
 
 
 async def run_for_an_hour(attempt, clock, work):

@@ -8,10 +8,10 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
 from activities.drill.drill_activities import DrillActivities
+from quorate.common.errors import BadInput
 from quorate.continuous.changes import Moment
-from quorate.errors import BadInput
-from quorate.runbooks.drill import DataLoss, DrillStepInput
-from quorate.scenario.fields import parse_scenario
+from quorate.drill.runbook import DataLoss, DrillStepInput
+from quorate.drill.scenario import parse_scenario
 from tests.fakes.etcd import FakeCluster
 from tests.support.backup_steps import BackupRun
 from tests.support.drill_workflow import drill_request

@@ -7,14 +7,14 @@ import pytest
 import zstandard
 from pyrage import decrypt
 
-from activities.cluster.restore_survey import OPENED_BYTES, read_beginning
+from activities.restore.survey import OPENED_BYTES, read_beginning
 from quorate.backup.catalogue import Manifest, load_manifests, parse_manifest
+from quorate.backup_runbooks.backup import NOT_DECRYPTED_NOTE
+from quorate.common.errors import BadInput, Corrupt, Denied
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import BadInput, Corrupt, Denied
 from quorate.inventory.parser import parse_inventory as parsed
-from quorate.runbooks.backup import NOT_DECRYPTED_NOTE
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import BackupRun, dump_snapshot, filled_cluster

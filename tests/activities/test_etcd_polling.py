@@ -16,7 +16,7 @@ from activities.adapters.etcd.status_probe import TlsContexts
 from activities.adapters.etcd.unary_connection import encode_string
 from activities.cluster.queries import try_asking
 from deploy.lab.pki import create_authority
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from tests.support.etcd_processes import ETCD_CLIENTS, MINORS, FileSecrets, make_programs, run_etcd
 from worker.daemon.monitoring.probe_process import ProbeProcess

@@ -17,23 +17,22 @@ import zstandard
 from activities.backup.snapshot_import import SnapshotImport
 from activities.cluster.snapshot_files import SnapshotFiles, check_snapshot_file
 from activities.cluster.survey import ignore_message
-from activities.engine.step_tracker import track_nothing
+from activities.engine.services import track_nothing
 from quorate.admission.requests import admit_request
 from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest, load_manifests
 from quorate.backup.request import BackupRequest
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
-from quorate.database.records import encode_key_value, encode_record_name
-from quorate.database.sample_snapshot import OTHER_BUCKETS, PAGE_BYTES
-from quorate.database.tree_writer import SnapshotWriter, build_bucket_content
+from quorate.backup_runbooks.backup import ImportedSnapshot
+from quorate.common.errors import BadInput, Corrupt, Refusal
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import BadInput, Corrupt, Refusal
-from quorate.runbooks.backup import ImportedSnapshot
+from quorate.etcd.database.records import encode_key_value, encode_record_name
+from quorate.etcd.database.tree_writer import OTHER_BUCKETS, PAGE_BYTES, SnapshotWriter, build_bucket_content
 from tests.support.demo_cluster import inventory
 from tests.support.local_node import LocalNodes
 from tests.support.surveyed_cluster import SurveyedCluster
-from worker.service.backups.file_names import resolve_snapshot_option
+from worker.service.backup.file_names import resolve_snapshot_option
 from worker.service.operations.requests import approve_shown_plan
 
 STRANGER = {"id": 0xABC, "name": "other", "peerURLs": ["https://10.9.9.9:2380"]}

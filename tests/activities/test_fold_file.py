@@ -9,12 +9,11 @@ from random import Random
 
 import pytest
 
-from activities.continuous.fold import check_fold_room, open_fold
 from activities.continuous.fold_file import open_backup_copy, open_database_copy, open_value_cache
-from activities.continuous.fold_proof import prove_log
+from activities.continuous.moment_snapshot import check_fold_room, open_fold, prove_log
+from quorate.common.errors import Corrupt, Failed, NoSpace
 from quorate.continuous.changes import Change
 from quorate.continuous.fold import Fold
-from quorate.errors import Corrupt, Failed, NoSpace
 from tests.fakes import database
 from tests.support.folds import (
     build_put,

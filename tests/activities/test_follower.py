@@ -16,13 +16,13 @@ import pytest
 
 from activities.adapters.etcd.watch import LAST_EVENTS_S, GrpcWatchedMember, GrpcWatchedMembers
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.continuous import backup_keeper, fold_file, follower, member_watch, outbox
+from activities.continuous import backup_keeper, chain_recorder, fold_file, follower, member_watch
 from activities.continuous.spool import Spool
-from quorate.continuous import continuation
-from quorate.continuous.backup_triggers import NEW_KEY, NO_BACKUP, UNKNOWN_KEY
+from quorate.common.errors import Denied, NearQuota
+from quorate.continuous import follower_rules
+from quorate.continuous.follower_rules import NEW_KEY, NO_BACKUP, UNKNOWN_KEY
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.errors import Denied, NearQuota
 from quorate.ports import KeySigner
 from tests.support.etcd_processes import ETCD_CLIENTS, EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
 from tests.support.etcd_writer import EtcdWriter, encode_field
@@ -315,7 +315,7 @@ def test_segments_wait_encrypted_in_the_spool_across_a_restart(followed: Followe
 def test_full_spool_pauses_the_watch_while_the_store_hangs(
     followed: FollowedCluster, writer: EtcdWriter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(outbox, "MEMORY_BYTES_MAX", 1)
+    monkeypatch.setattr(chain_recorder, "MEMORY_BYTES_MAX", 1)
     followed.spool = Spool(followed.spool.directory, 1 << 20)
     with followed.follow():
         followed.wait_for_backup()
@@ -421,7 +421,7 @@ def test_follower_leaves_a_member_that_runs_alone_when_the_others_are_back(
     *,
     is_wiped: bool,
 ) -> None:
-    monkeypatch.setattr(continuation, "MINORITY_WAIT_S", 0.5)
+    monkeypatch.setattr(follower_rules, "MINORITY_WAIT_S", 0.5)
     log_some_writes(followed, writer)
     etcd.kill()
     alone, *others = etcd.members

@@ -11,7 +11,7 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.local.audit_files import FileJournals
-from activities.cluster.tunnels import ForwardedApis, ForwardedEtcds
+from activities.cluster.queries import ForwardedApis, ForwardedEtcds
 from activities.restore.control_plane_check import ControlPlaneActivities
 from quorate.engine.step_input import ClusterStepInput
 from quorate.etcd.members import EtcdTarget, build_etcd_target

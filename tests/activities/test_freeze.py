@@ -8,20 +8,20 @@ from temporalio.testing import WorkflowEnvironment
 
 from activities.cluster.claim_scan import ClaimScan
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import Busy, NoAnswer, Refusal
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.gates import list_gate_ids
 from quorate.engine.plan import HoldChoice
-from quorate.errors import Busy, NoAnswer, Refusal
 from quorate.node.facts.probe import NodeState, PathState, UnitState
-from quorate.node.supervision.freeze_note import FreezeNote, format_freeze_note, parse_freeze_note
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.static_pod import StaticPod
+from quorate.node.supervision.supervised_processes import FreezeNote, format_freeze_note, parse_freeze_note
 from quorate.node.supervision.systemd import SystemdUnit
-from quorate.runbook import Outcome
-from quorate.runbook_table import get_exit_code, get_runbook
-from quorate.runbooks import freeze, thaw
-from quorate.runbooks.adopt import find_adoption_point
+from quorate.restore import freeze, thaw
+from quorate.restore.adopt import find_adoption_point
+from quorate.runbooks.row import Outcome
+from quorate.runbooks.table import get_exit_code, get_runbook
 from tests.fakes.machine import FakeHosts
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest

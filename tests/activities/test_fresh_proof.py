@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate.common.errors import Refusal
 from quorate.engine.plan import Plan
-from quorate.errors import Refusal
 from quorate.node.firewall.client_firewall import WITNESS_TABLE, ClientFirewall
 from quorate.node.supervision.distribution_unit import K3sUnit
 from tests.fakes.machine import Machine, Unit, inode

@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from activities.restore.node_activities import LAST_TURN
-from quorate.errors import Busy, Superseded, Unreachable
+from quorate.common.errors import Busy, Superseded, Unreachable
 from quorate.node.data.free_space import build_receive_command
 from quorate.remote import guard
 from quorate.remote.command import Command, Ticket
-from quorate.runbooks.adopt import parse_claim
+from quorate.restore.adopt import parse_claim
 from tests.support.waiting import wait_until
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from activities.cluster.health_details import HealthDetails
-from quorate.errors import Denied, Unreachable
+from quorate.common.errors import Denied, Unreachable
 from quorate.etcd.latencies import MemberLatencies, estimate_quantile_s
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import Kubernetes

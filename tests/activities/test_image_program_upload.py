@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from activities.backup.image_program_upload import ImageProgramUpload
+from activities.backup.program_upload import ImageProgramUpload
 from quorate.remote.command import Ticket
 from tests.fakes.store import MemoryStore
 from tests.support.journal import MemoryJournal

@@ -6,14 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.crypto.x509_renewal import X509Composer
-from activities.adapters.etcd.tls_diagnosis import ClientIdentity, explain_tls_refusal
-from activities.cluster.node_certificates import NodeCertificateReader
-from activities.cluster.unread_certificates import add_unread_certificates
+from activities.adapters.crypto.x509 import X509Composer, X509Reader
+from activities.adapters.etcd.connection import ClientIdentity, explain_tls_refusal
+from activities.cluster.certificate_survey import NodeCertificateReader
+from activities.cluster.node_details import add_unread_certificates
 from quorate.node.facts.probe import NodeState
-from quorate.node.tls.authority_files import build_handshake
 from quorate.node.tls.leaf_files import NodeLeaves
+from quorate.node.tls.leaf_renewal import build_handshake
 from quorate.remote.command import build_node
 from tests.support.etcd_processes import prepare_etcd
 from tests.support.local_node import LocalNodes

@@ -13,10 +13,8 @@ from quorate.inventory.machines import Member
 from quorate.node.data.data_directory import DataDir
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.effective_flags import parse_config_file
-from quorate.node.join.member_join import JoiningEtcd, MemberJoin, list_join_flags
-from quorate.node.join.member_join_trial import MemberJoinTrial
-from quorate.node.programs.temporary_etcd import CLIENT_PORT, PEER_PORT
-from quorate.node.programs.transient_unit import ENV_PROGRAM
+from quorate.node.join.member_join import JoiningEtcd, MemberJoin, MemberJoinTrial, list_join_flags
+from quorate.node.programs.temporary_etcd import CLIENT_PORT, ENV_PROGRAM, PEER_PORT
 from quorate.remote.command import Command
 from tests.support.etcd_processes import (
     MINORS,

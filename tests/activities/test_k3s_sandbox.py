@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from activities.drill.sandbox_bootstrap import NO_TOKEN_NOTE, read_bootstrap_keys
+from activities.drill.sandbox_api_server import NO_TOKEN_NOTE, read_bootstrap_keys
 from activities.drill.sandbox_programs import require_member_program
-from quorate.errors import Refusal
+from quorate.common.errors import Refusal
+from quorate.drill.prove import ProveRequest, build_sandbox_request
+from quorate.drill.sandbox.api_server import ENCRYPTION_FLAG
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command, Node, Ticket
-from quorate.runbooks.prove import ProveRequest, build_sandbox_request
-from quorate.sandbox.api_server import ENCRYPTION_FLAG
 from tests.support.demo_cluster import inventory
 from tests.support.journal import MemoryJournal
 from tests.support.k3s_data import seal_bootstrap

@@ -5,13 +5,13 @@ from random import Random
 
 import pytest
 
-import quorate.database.record_table
+import quorate.etcd.database.page_check
 from activities.backup.snapshot_examination import SnapshotExamination
 from activities.streams.checksums import drain_stream
-from quorate.database.content_digest import COUNTED_MAX, OTHER_PREFIXES, PREFIXES_MAX
-from quorate.database.snapshot_check import join_blobs
+from quorate.backup_runbooks.backup import SnapshotMeasurements
+from quorate.etcd.database.bbolt import COUNTED_MAX, OTHER_PREFIXES, PREFIXES_MAX
+from quorate.etcd.database.snapshot_check import join_blobs
 from quorate.etcd.key_differences import LiveKeys
-from quorate.runbooks.backup import SnapshotMeasurements
 from tests.fakes import database
 from tests.fakes.database import key, key_value
 from tests.support.etcd_processes import MINORS, make_programs, run_etcd
@@ -112,7 +112,7 @@ def test_record_that_is_not_understood_makes_the_counts_unknown() -> None:
 
 
 def test_keys_are_not_counted_beyond_the_limit_of_records(monkeypatch) -> None:
-    monkeypatch.setattr(quorate.database.record_table, "ROWS_MAX", 20)
+    monkeypatch.setattr(quorate.etcd.database.page_check, "ROWS_MAX", 20)
     found = count_rows([(key(at), key_value(b"%d" % at, b"v")) for at in range(2, 30)])
     assert (found.keys, found.hash_kv) == ({}, None)
     assert "the limit is 20" in found.findings[0]
@@ -120,7 +120,7 @@ def test_keys_are_not_counted_beyond_the_limit_of_records(monkeypatch) -> None:
 
 @pytest.mark.parametrize("numbered", [1 << 16, 100])
 def test_prefixes_with_few_keys_are_counted_together(monkeypatch, numbered) -> None:
-    monkeypatch.setattr(quorate.database.record_table, "PREFIXES_NUMBERED_MAX", numbered)
+    monkeypatch.setattr(quorate.etcd.database.page_check, "PREFIXES_NUMBERED_MAX", numbered)
     names = [b"/%s/%04d/x" % (top, n) for n in range(COUNTED_MAX) for top in (b"many", b"registry")] + [
         b"/many/0007/y"
     ]

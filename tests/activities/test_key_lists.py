@@ -13,11 +13,11 @@ from temporalio.testing import ActivityEnvironment
 import activities.restore.key_lists
 from activities.restore.key_lists import KeyListActivities, build_list_key
 from quorate.cluster.data_source import STREAM, MemberSource
-from quorate.converge import Receipt
+from quorate.common.converge import Receipt
+from quorate.common.errors import CommandFailed, Unreachable
+from quorate.common.link import Link
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import KeyListing
-from quorate.errors import CommandFailed, Unreachable
-from quorate.link import Link
 from quorate.remote.command import Command, Node
 from tests.fakes.database import PAGE, database, key, key_value
 from tests.fakes.etcd import FakeCluster

@@ -17,7 +17,7 @@ import yaml
 from activities.adapters.kube_api import KubeApis
 from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.pki import Authority, create_authority
-from quorate.errors import Denied, Unreachable
+from quorate.common.errors import Denied, Unreachable
 from quorate.kubernetes.kubeconfig import find_server_url, read_token_expiry
 
 

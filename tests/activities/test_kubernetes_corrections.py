@@ -7,10 +7,10 @@ from pathlib import Path
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.local.audit_files import FileJournals
-from activities.cluster.tunnels import ForwardedApis
+from activities.cluster.queries import ForwardedApis
 from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.kubernetes_corrections import CorrectionActivities
-from quorate.errors import Forbidden
+from quorate.common.errors import Forbidden
 from quorate.ports import KubeNode
 from quorate.restore.outage import measure_restore
 from tests.fakes.machine import FakeHosts

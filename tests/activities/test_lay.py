@@ -16,11 +16,11 @@ from activities.cluster.claim_scan import ClaimScan
 from activities.restore.lost_node_files import START_WAITING_KUBELET, stop_started_units
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.cluster.state import ClusterState
-from quorate.converge import RemainingActs, Wait
+from quorate.common.converge import RemainingActs, Wait
+from quorate.common.errors import BadInput, Busy, CommandFailed, Refusal
 from quorate.engine.approved_plan import BundleRef
 from quorate.engine.operation import OperationRequest
 from quorate.engine.plan import HoldChoice, Plan
-from quorate.errors import BadInput, Busy, CommandFailed, Refusal
 from quorate.inventory.machines import Component
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.missing_files import (
@@ -35,9 +35,8 @@ from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command
-from quorate.runbook import Outcome
-from quorate.runbooks.adopt import find_adoption_point
-from quorate.runbooks.lay import (
+from quorate.restore.adopt import find_adoption_point
+from quorate.restore.lay import (
     LAY_STEPS,
     choose_bundle_backup,
     find_missing_files,
@@ -45,6 +44,7 @@ from quorate.runbooks.lay import (
     plan_lay,
     select_own_urls,
 )
+from quorate.runbooks.row import Outcome
 from tests.fakes.machine import FakeHosts
 from tests.support.manifests import manifest
 from tests.support.operations_on_fakes import OperationsOnFakes

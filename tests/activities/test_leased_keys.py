@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from activities.continuous.lease_survey import warn_of_leased_keys
+from activities.continuous.moment_search import warn_of_leased_keys
 from quorate.backup.catalogue import LiveKeyCounts
 from quorate.continuous.changes import Change
 from tests.fakes.store import MemoryStore

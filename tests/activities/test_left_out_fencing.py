@@ -13,8 +13,8 @@ import pytest
 from activities.adapters.local.audit_files import FileJournals
 from activities.engine.audited import AuditedHosts
 from activities.restore.left_out_fence import LeftOutFence, LeftOutNode, is_fenced
-from quorate.cluster.left_out_members import LeftOutMember
-from quorate.errors import Unreachable
+from quorate.cluster.outside_members import LeftOutMember
+from quorate.common.errors import Unreachable
 from quorate.etcd.members import EtcdTarget, ListedMember
 from quorate.remote.command import Ticket
 from tests.fakes.machine import FakeHosts

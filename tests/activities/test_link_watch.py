@@ -9,8 +9,8 @@ import pytest
 
 from activities.cluster.link_watch import TRIES_MAX, LinkWaits, LinkWatch, repeat_after_drop
 from activities.links import MeasuredLinks
-from quorate.errors import Denied, Refusal
-from quorate.link import Link
+from quorate.common.errors import Denied, Refusal
+from quorate.common.link import Link
 from quorate.remote.command import list_member_nodes
 from tests.support.sample_fleet import get_demo_settings
 

@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from activities.continuous.chain_survey import survey_chain
+from activities.continuous.backup_keeper import survey_chain
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.spool import Spool, StoreWithSpool
 from quorate.backup.catalogue import Manifest
+from quorate.common.errors import BadInput, Corrupt
+from quorate.continuous.changes import RestoredState
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.log_retention import find_backups_for_moments, list_expired_segments
 from quorate.continuous.moment_choice import MomentChoice
-from quorate.continuous.restored_state import RestoredState
 from quorate.continuous.segment import LogPosition
-from quorate.errors import BadInput, Corrupt
 from tests.fakes.store import MemoryStore
 from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
 from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with

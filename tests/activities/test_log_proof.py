@@ -6,10 +6,9 @@ from pathlib import Path
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.backup.backup_verification import VerifyActivities
-from activities.backup.kept_backup import KEPT_FOLDER
+from activities.backup.backup_verification import KEPT_FOLDER, VerifyActivities
+from quorate.backup_runbooks.verify import DueVerifications, VerifyRequest, VerifyResult, VerifyStepInput
 from quorate.continuous.changes import Change, Transaction
-from quorate.runbooks.verify import DueVerifications, VerifyRequest, VerifyResult, VerifyStepInput
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile

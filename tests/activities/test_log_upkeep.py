@@ -15,16 +15,16 @@ from activities.engine.store_wrappers import StoreWrapper
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.catalogue import BackupIndex, load_backup_index
-from quorate.continuous import listing_pace
+from quorate.backup_runbooks.prune import PruneRequest
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import BadInput, Denied, Unreachable
+from quorate.continuous import pacing
 from quorate.continuous.changes import Transaction
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.segment import LOG_FOLDER, LogPosition, SegmentName, compute_first_hash
-from quorate.converge import Heartbeat
-from quorate.errors import BadInput, Denied, Unreachable
 from quorate.inventory.backup_policy import Lock, Retention
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
-from quorate.runbooks.prune import PruneRequest
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
@@ -188,7 +188,7 @@ def test_nothing_is_merged_or_reported_without_the_right_to_delete() -> None:
 
 
 def test_store_that_refuses_deletes_is_listed_more_rarely_as_it_grows(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listing_pace, "SEGMENTS_AN_HOUR", len(SMALL) // 8)
+    monkeypatch.setattr(pacing, "SEGMENTS_AN_HOUR", len(SMALL) // 8)
     monkeypatch.setattr(log_upkeep, "PILE_OBJECTS", 10)
     log, upkeep = build_log(KeepingStore()), LogUpkeep()
     log, busy_hours = replace(log, store=(counted := CountingStore(log.store))), []

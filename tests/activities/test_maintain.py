@@ -15,16 +15,16 @@ from activities.adapters.etcd.metrics import EtcdMetrics
 from activities.rolling.member_maintenance import MaintenanceActivities
 from activities.rolling.rolling_cluster import RollingServices
 from quorate.cluster.state import ClusterState
-from quorate.engine.member_scans import UNCOMPARED
+from quorate.common.errors import Busy, DidNotConverge, Failed, NoAnswer, NoSpace
+from quorate.engine.gates import UNCOMPARED
 from quorate.engine.plan import Plan
-from quorate.errors import Busy, DidNotConverge, Failed, NoAnswer, NoSpace
 from quorate.etcd.members import EtcdTarget, HashKV, ListedMember
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Kubernetes
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.processes import PodManifest
 from quorate.ports import EtcdClients
-from quorate.runbooks.maintain import MAINTAIN_STEPS, RUNBOOK, plan_maintain
+from quorate.rolling.maintain import MAINTAIN_STEPS, RUNBOOK, plan_maintain
 from tests.fakes.disks import FakeDisks
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.machine import FakeHosts, Machine, Unit

@@ -7,16 +7,15 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
+from activities.adapters.crypto.signatures import Ed25519SigningKey, SshSignatures, load_signing_key
 from quorate.backup.catalogue import LATEST, Manifest, find_backup, load_manifests, parse_manifest
-from quorate.backup.manifest_signature import find_signature_problem, find_untrusted_backups, sign_manifest
+from quorate.backup.signatures import find_signature_problem, find_untrusted_backups, sign_manifest
 from quorate.backup.signers import TrustedSigners
+from quorate.common.errors import BadInput, Denied
+from quorate.common.ssh_signatures import format_fingerprint, parse_signature
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import BadInput, Denied
-from quorate.ssh_signatures import format_fingerprint, parse_signature
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import manifest
 from tests.support.pages import read_page

@@ -7,8 +7,8 @@ import pytest
 
 from deploy.lab.process import poll_until
 from quorate.backup.request import build_backup_request
-from quorate.errors import Corrupt, NoAnswer
-from quorate.etcd.hash_comparison import choose_earlier_compaction, compare_member_hashes, order_hash_requests
+from quorate.common.errors import Corrupt, NoAnswer
+from quorate.etcd.consistency_checks import choose_earlier_compaction, compare_member_hashes, order_hash_requests
 from quorate.etcd.members import HashKV
 from quorate.inventory.backup_policy import Backup
 from tests.fakes.etcd import FakeCluster, member_status

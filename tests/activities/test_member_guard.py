@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 import pytest
 
 from activities.drill.sandbox_member import MemberGuard, SandboxMembers
-from quorate.errors import Refusal
+from quorate.common.errors import Refusal
+from quorate.drill.prove import build_prove_request
+from quorate.drill.sandbox.etcd_server import MemberLimits
+from quorate.drill.sandbox.member_choice import MemberPlacement
 from quorate.remote.command import Command, Node, Ticket
-from quorate.runbooks.prove import build_prove_request
-from quorate.sandbox.member_choice import MemberPlacement
-from quorate.sandbox.member_limits import MemberLimits
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts
 from tests.support.edited_inventory import build_inventory

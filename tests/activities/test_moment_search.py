@@ -8,10 +8,10 @@ import pytest
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.log_upkeep import merge_group
 from activities.continuous.moment_search import read_moment_survey
+from quorate.common.errors import Corrupt
 from quorate.continuous.changes import Change, KeyTotals, Transaction
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey
-from quorate.errors import Corrupt
 from tests.fakes.store import MemoryStore
 from tests.support.change_log import append_log, build_change_log, make_transactions, write_log
 from tests.support.manifests import BACKUP_TIME, manifest

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from activities.rolling.new_node_proof import choose_api_url
-from quorate.runbooks.migrate import plan_migrate
+from activities.rolling.membership_changes import choose_api_url
+from quorate.rolling.migrate import plan_migrate
 from tests.support.kubeadm_states import build_kubeadm_case
 from tests.support.rolling_states import url
 

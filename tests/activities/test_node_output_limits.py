@@ -6,7 +6,7 @@ import pytest
 
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
-from quorate.errors import CommandFailed, Unreachable
+from quorate.common.errors import CommandFailed, Unreachable
 from quorate.remote.command import OUTPUT_BYTES_MAX, Command
 from tests.support.openssh import openssh
 

@@ -11,10 +11,10 @@ from activities.undelete.handover import FormerContent, ObjectHandover
 from quorate.engine.operation import OperationRequest, build_operation_request
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.undeletion import UndeleteChoice
-from quorate.etcd.transactions import StoredRecord
+from quorate.etcd.key_ranges import StoredRecord
 from quorate.inventory.models import Cluster
-from quorate.kubernetes.namespace_contents import NamespaceContents
 from quorate.kubernetes.recreation import plan_recreation
+from quorate.kubernetes.skipped_objects import NamespaceContents
 from tests.support.in_process_cli import Capture, InProcessCli
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.wiring import Wiring

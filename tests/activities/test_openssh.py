@@ -17,7 +17,7 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from activities.attempt import CURRENT_ATTEMPT, Attempt
 from deploy.lab.process import poll_until
-from quorate.errors import CommandFailed, HostKeyChanged, NotForwarded, Refusal, Unreachable
+from quorate.common.errors import CommandFailed, HostKeyChanged, NotForwarded, Refusal, Unreachable
 from quorate.inventory.machines import Jump
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import Command, Node, Ticket, format_root_ssh, format_ssh_command, quote_script
@@ -228,7 +228,7 @@ class TestJumpHost:
     ) -> None:
         """Its sshd has no time for an answer, and the machine still takes connections."""
         for each in ("SILENT_S", "ANSWER_S"):
-            monkeypatch.setattr(f"activities.adapters.ssh.keepalive.{each}", 0.5)
+            monkeypatch.setattr(f"activities.adapters.ssh.sessions.{each}", 0.5)
         with relay(accounts.port) as machine:
             node = self.behind(accounts, machine)
             assert said(hosts, node, "echo up") == "up"

@@ -13,20 +13,19 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.local.audit_files import FileJournals
-from activities.cluster.outside_survey import OutsideSurveyor, add_outside_members
 from activities.restore.node_activities import NodeActivities
+from activities.restore.outside_survey import OutsideSurveyor, add_outside_members
 from quorate.backup.catalogue import Manifest, ManifestMember
 from quorate.cluster.state import ClusterState
-from quorate.database.sample_snapshot import OTHER_BUCKETS, PAGE_BYTES
-from quorate.database.tree_writer import SnapshotWriter, build_bucket_content
+from quorate.common.errors import Refusal, Unreachable
 from quorate.engine.plan import Plan
 from quorate.engine.step_input import NodeStepInput
-from quorate.errors import Refusal, Unreachable
+from quorate.etcd.database.tree_writer import OTHER_BUCKETS, PAGE_BYTES, SnapshotWriter, build_bucket_content
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.inventory.machines import Auth
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command, Node
-from quorate.runbooks.restore import build_restore_context, plan_restore
+from quorate.restore.runbook import build_restore_context, plan_restore
 from tests.fakes.machine import FakeHosts
 from tests.support.cluster_states import DATABASE_PATHS
 from tests.support.demo_cluster import etcd_status

@@ -6,8 +6,8 @@ from contextlib import closing
 
 import pytest
 
-from activities.continuous.paced_loop import PacedLoop
-from quorate.continuous.loop_pace import BUSY_AWAKE_S, LoopPace, WatchRounds, align_due_time, choose_loop_pause_s
+from activities.continuous.event_loop import PacedLoop
+from quorate.continuous.pacing import BUSY_AWAKE_S, LoopPace, WatchRounds, align_due_time, choose_loop_pause_s
 from tests.support.waiting import wait_until
 
 ENDLESS_S = 3600.0

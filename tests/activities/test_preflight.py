@@ -2,7 +2,7 @@
 
 import pytest
 
-from activities.backup.preflight import RunningOperation, find_start_refusal
+from activities.backup.scheduled_run import RunningOperation, find_start_refusal
 
 MAINTENANCE = RunningOperation("maintain-01M7ZK75000000000000000000", held=True)
 REPLACEMENT = RunningOperation("replace-member-01M7ZK75000000000000000000", held=True)

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.ssh.private_key import load_private_key
-from quorate.errors import Denied
+from activities.adapters.ssh.identity import load_private_key
+from quorate.common.errors import Denied
 
 
 def string(*parts: bytes) -> bytes:

@@ -4,13 +4,13 @@ import os
 
 import pytest
 
-from activities.adapters.downloads import download_file
+from activities.adapters.http import download_file
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.stores.kinds import StoreAdapters
-from quorate.errors import Denied, Unreachable
+from quorate.common.errors import Denied, Unreachable
 from quorate.inventory.stores import Store
 from tests.support.s3_fault_proxy import Fault, run_fault_proxy
-from worker.runtime.azure_extra import load_azure_stores
+from worker.runtime.store_wiring import load_azure_stores
 
 pytestmark = pytest.mark.slow
 

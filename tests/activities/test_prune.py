@@ -13,15 +13,15 @@ from activities.attempt import report_progress
 from activities.backup.backup_removal import PruneActivities
 from quorate.backup.catalogue import Manifest, load_backup_index, load_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.backup_runbooks.prune import PruneRequest, PruneResult, PruneStepInput
+from quorate.common.errors import Denied, Failed, QuorateError
+from quorate.common.operation_ids import format_operation_id
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result
 from quorate.engine.record_layout import get_record_directory
-from quorate.errors import Denied, Failed, QuorateError
 from quorate.inventory.backup_policy import Retention
 from quorate.inventory.stores import Store
-from quorate.operation_ids import format_operation_id
-from quorate.runbook import Outcome
-from quorate.runbooks.prune import PruneRequest, PruneResult, PruneStepInput
+from quorate.runbooks.row import Outcome
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.journal import MemoryJournal
 from tests.support.manifests import BACKUP_TIME, prod_manifest, store_with
@@ -304,7 +304,7 @@ def test_refused_removal_leaves_all_backups_whole(prune_run: PruneRun, backups: 
 
 
 def test_prune_removes_limited_number_of_backups_per_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.runbooks.prune.REMOVALS_MAX", 2)
+    monkeypatch.setattr("quorate.backup_runbooks.prune.REMOVALS_MAX", 2)
     backups = [prod_manifest(minutes=HOUR * number, revision=100 + number) for number in range(5)]
     prune_run = PruneRun(tmp_path, *backups)
     result = prune_run.run()

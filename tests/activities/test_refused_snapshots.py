@@ -11,10 +11,10 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.backup.backup_verification import VerifyActivities
 from quorate.backup.catalogue import Manifest, load_manifests
+from quorate.backup_runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
+from quorate.common.errors import BadInput
 from quorate.engine.options import RestoreOptions
-from quorate.errors import BadInput
-from quorate.runbooks.restore import OperationRequest
-from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
+from quorate.restore.runbook import OperationRequest
 from tests.fakes.store import MemoryStores
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster
 from tests.support.demo_cluster import inventory

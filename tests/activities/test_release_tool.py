@@ -8,9 +8,9 @@ import pytest
 import zstandard
 
 from activities.adapters.local.release_files import LocalReleases
+from quorate.backup.programs import find_stored_tool
 from quorate.backup.request import BackupRequest
-from quorate.backup.restore_tools import find_stored_tool
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.node.programs.restore_tool import RestoreTool
 from tests.support.backup_with_tool import BackupWithTool, find_tool_manifest
 

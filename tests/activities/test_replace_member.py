@@ -11,11 +11,11 @@ from temporalio.testing import ActivityEnvironment, WorkflowEnvironment
 from activities.cluster.claim_scan import ClaimScan
 from activities.restore.member_replacement import MemberReplacementActivities
 from quorate.cluster.state import ClusterState
-from quorate.converge import Wait
+from quorate.common.converge import Wait
+from quorate.common.errors import BadInput, Busy, Failed, NoAnswer, Refusal, Unreachable
 from quorate.engine.plan import Gate, HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import BadInput, Busy, Failed, NoAnswer, Refusal, Unreachable
-from quorate.etcd.hash_comparison import find_differing_members, has_hash_mismatch
+from quorate.etcd.consistency_checks import find_differing_members, has_hash_mismatch
 from quorate.etcd.members import HashKV, ListedMember
 from quorate.etcd.membership import (
     VoteCount,
@@ -29,10 +29,10 @@ from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_probe_output
 from quorate.node.join.member_join import MemberJoin, build_joining_etcd, list_peer_tls_flags
 from quorate.node.leftovers import parse_leftover_name
-from quorate.runbook import Outcome
-from quorate.runbook_table import get_exit_code
-from quorate.runbooks import replace_member
-from quorate.runbooks.adopt import find_adoption_point
+from quorate.restore import replace_member
+from quorate.restore.adopt import find_adoption_point
+from quorate.runbooks.row import Outcome
+from quorate.runbooks.table import get_exit_code
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts
 from tests.support.clock import ManualClock

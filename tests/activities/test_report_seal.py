@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from quorate.errors import Corrupt
+from activities.adapters.crypto.signatures import SshSignatures
+from quorate.common.errors import Corrupt
 from quorate.report.document import Report
 from quorate.report.html_page import render_html_page
 from quorate.report.seal import build_report_summary, open_sealed_report, seal_report
@@ -122,7 +122,7 @@ def test_report_sealed_again_with_other_key_is_refused() -> None:
 def test_signature_for_other_purpose_is_no_report_seal() -> None:
     seal = json.loads(FILES["json"])
     del seal["signature"]
-    from quorate.audit import canonical_json
+    from quorate.common.audit import canonical_json
     from quorate.report.seal import escape_seal
 
     signature = SEAL_KEY.sign("quorate-manifest", canonical_json(seal).encode())

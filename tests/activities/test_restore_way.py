@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from activities.cluster.link_survey import LinkSurveyor
+from activities.cluster.link_watch import LinkSurveyor
 from activities.links import MeasuredLinks
+from quorate.common.link import Link
 from quorate.engine.plan import Plan
-from quorate.link import Link
 from tests.fakes.machine import Unit
 from tests.fakes.member_files import MemberHosts, build_database, build_log
 from tests.support.lost_quorum import DATABASE, LOG, POSITION

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
 from activities.cluster.survey import ClusterSurveyor
-from quorate.errors import Failed
+from quorate.common.errors import Failed
 from quorate.etcd.data_loss import LossAccount, LossEstimate, account_loss, choose_stop_time, select_deciding_samples
 from quorate.etcd.revision_clock import (
     DENSE_SPAN_S,

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from activities.adapters.stores.s3_clients import S3Stores, parse_answer_time
-from quorate.errors import Denied
+from quorate.common.errors import Denied
 from quorate.inventory.stores import S3
 from tests.support.s3_fault_proxy import Fault, run_fault_proxy
 

@@ -7,10 +7,15 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.adapters.stores.recent_secrets import KEPT_S, RecentSecrets
-from activities.adapters.stores.s3_clients import S3Stores, open_session
-from activities.adapters.stores.s3_credentials import SEARCH_EVERY_S, LastingCredentials, find_credentials
-from quorate.errors import Denied, Unreachable
+from activities.adapters.stores.kinds import KEPT_S, RecentSecrets
+from activities.adapters.stores.s3_clients import (
+    SEARCH_EVERY_S,
+    LastingCredentials,
+    S3Stores,
+    find_credentials,
+    open_session,
+)
+from quorate.common.errors import Denied, Unreachable
 from quorate.inventory.stores import S3
 from tests.support.s3_fault_proxy import Fault, run_fault_proxy
 

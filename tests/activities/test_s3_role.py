@@ -10,9 +10,8 @@ from typing import ClassVar
 import pytest
 from pydantic import ValidationError
 
-from activities.adapters.stores.s3_clients import S3Stores
-from activities.adapters.stores.s3_credentials import choose_sts_endpoint
-from quorate.errors import Denied, QuorateError
+from activities.adapters.stores.s3_clients import S3Stores, choose_sts_endpoint
+from quorate.common.errors import Denied, QuorateError
 from quorate.inventory.stores import S3
 from tests.support.s3_stores import KnownSecrets
 

@@ -12,17 +12,10 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.drill.sandbox_api_server import ApiServerActivities
 from quorate.backup.catalogue import LiveKeyCounts, Manifest
-from quorate.converge import Wait
-from quorate.database.content_digest import OTHER_PREFIXES
-from quorate.errors import CommandFailed
-from quorate.inventory.parser import parse_inventory
-from quorate.node.facts.probe import NodeState, UnitState
-from quorate.node.tar_archive import PackedFile
-from quorate.remote.command import Command, Node
-from quorate.report.input import ReportInput
-from quorate.report.record_checks import check_proof
-from quorate.runbooks.prove import ApiServerResult, ProofBackup, ProveStepInput
-from quorate.sandbox.api_server import (
+from quorate.common.converge import Wait
+from quorate.common.errors import CommandFailed
+from quorate.drill.prove import ApiServerResult, ProofBackup, ProveStepInput
+from quorate.drill.sandbox.api_server import (
     ENCRYPTION_FLAG,
     PUBLIC_KEY_FLAG,
     SIGNING_KEY_FLAG,
@@ -37,6 +30,13 @@ from quorate.sandbox.api_server import (
     parse_kubernetes_version,
     parse_object_page,
 )
+from quorate.etcd.database.bbolt import OTHER_PREFIXES
+from quorate.inventory.parser import parse_inventory
+from quorate.node.facts.probe import NodeState, UnitState
+from quorate.node.tar_archive import PackedFile
+from quorate.remote.command import Command, Node
+from quorate.report.input import ReportInput
+from quorate.report.record_checks import check_proof
 from tests.fakes.machine import FakeHosts, Machine
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.demo_cluster import INVENTORY

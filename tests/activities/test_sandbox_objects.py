@@ -10,8 +10,8 @@ import pytest
 
 from activities.drill.sandbox_objects import DEFINITIONS, ELSEWHERE, VOLUMES, NamespaceObjects, parse_answer
 from activities.drill.sandbox_session import list_secrets
-from quorate.errors import BadInput, CommandFailed
-from quorate.sandbox.api_server import ApiAnswer
+from quorate.common.errors import BadInput, CommandFailed
+from quorate.drill.sandbox.api_server import ApiAnswer
 from tests.support.resource_definitions import resource_definition
 
 ALL = ["create", "list"]

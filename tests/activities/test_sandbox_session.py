@@ -14,13 +14,13 @@ from activities.drill.sandbox_session import SandboxSession, build_session_ticke
 from activities.engine.deadlines import ignore_progress
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext, begin_step
-from quorate.errors import Busy, QuorateError, Refusal
+from quorate.common.errors import Busy, QuorateError, Refusal
+from quorate.drill.prove import ProveStepInput, build_prove_request
+from quorate.drill.sandbox.cleanup_watch import BOOT_RULES, CleanupWatch
+from quorate.drill.sandbox.etcd_server import MemberLimits
+from quorate.drill.sandbox.member_choice import MemberPlacement
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import Node, Ticket
-from quorate.runbooks.prove import ProveStepInput, build_prove_request
-from quorate.sandbox.cleanup_watch import BOOT_RULES, CleanupWatch
-from quorate.sandbox.member_choice import MemberPlacement
-from quorate.sandbox.member_limits import MemberLimits
 from tests.fakes.machine import FakeHost, FakeHosts, Machine
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.edited_inventory import build_inventory

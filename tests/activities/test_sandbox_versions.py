@@ -6,13 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from activities.drill.sandbox_moment import draw_moment
+from activities.drill.sandbox_restore import draw_moment
 from quorate.backup.catalogue import LiveKeyCounts
+from quorate.common.errors import QuorateError
 from quorate.continuous.log_index import RestorableRange
-from quorate.errors import QuorateError
-from quorate.node.facts.probe import NodeState
-from quorate.remote.command import Ticket
-from quorate.sandbox.api_server import (
+from quorate.drill.prove import draw_revision
+from quorate.drill.sandbox.api_server import (
     ApiAnswer,
     ApiServerKeys,
     SandboxApiServer,
@@ -23,8 +22,9 @@ from quorate.sandbox.api_server import (
     list_kubelet_versions,
     select_carried_flags,
 )
-from quorate.sandbox.etcd_server import DISARM_SCRIPT, START_S, check_etcd_version, format_quota_flag
-from quorate.sandbox.random_moment import draw_revision
+from quorate.drill.sandbox.etcd_server import DISARM_SCRIPT, START_S, check_etcd_version, format_quota_flag
+from quorate.node.facts.probe import NodeState
+from quorate.remote.command import Ticket
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.change_log import build_change_log, make_transactions, write_log
 from tests.support.etcd_processes import MINORS, prepare_etcd, run_etcd, run_restored_etcd

@@ -11,11 +11,11 @@ import pytest
 
 from activities.adapters.crypto.age import PyrageCipher
 from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.identity import load_private_key
 from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
-from activities.adapters.ssh.private_key import load_private_key
 from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import create_authority
-from quorate.errors import Denied
+from quorate.common.errors import Denied
 from quorate.kubernetes.kubeconfig import find_server_url, parse_kubeconfig
 from quorate.remote.known_hosts import find_pinned_keys
 

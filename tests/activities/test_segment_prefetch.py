@@ -2,9 +2,9 @@
 
 import pytest
 
-from activities.continuous.segment_prefetch import AHEAD_BYTES, BATCH_SEGMENTS, open_segments_ahead
+from activities.continuous.segments import AHEAD_BYTES, BATCH_SEGMENTS, open_segments_ahead
+from quorate.common.errors import Missing
 from quorate.continuous.segment import SegmentName
-from quorate.errors import Missing
 
 
 @pytest.mark.parametrize(

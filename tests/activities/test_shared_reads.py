@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from activities.streams.shared_reads import WINDOW, SharedReads
+from activities.streams.node_upload import WINDOW, SharedReads
 from deploy.lab.process import poll_until
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
 from tests.support.waiting import wait_until
 
 PIECES = [bytes([number]) * 3 for number in range(4 * WINDOW)]

@@ -10,8 +10,8 @@ import pytest
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import GrpcEtcd
 from activities.adapters.stores.directory_store import DirectoryStore
-from activities.streams.compression import decompress_zstd
-from quorate.errors import QuorateError
+from activities.streams.codecs import decompress_zstd
+from quorate.common.errors import QuorateError
 from quorate.etcd.members import EtcdStatus
 from tests.support.backup_steps import BackupRun
 from tests.support.etcd_processes import (

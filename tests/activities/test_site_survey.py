@@ -10,17 +10,15 @@ import pytest
 import yaml
 import zstandard
 
-from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.crypto.x509_issue import X509Issuer
+from activities.adapters.crypto.x509 import X509Issuer, X509Reader
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.site.bundle_opening import BundleOpener
-from activities.site.site_survey import SiteSurveyor
+from activities.restore.site.survey import BundleOpener, SiteSurveyor
 from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import Manifest, ManifestBundle, load_manifests
+from quorate.common.errors import Corrupt
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import Corrupt
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from tests.fakes.etcd import FakeCluster

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from activities.cluster.survey import PatientClients
-from quorate.errors import Unreachable
+from quorate.backup_runbooks.backup import BackupStepInput
+from quorate.common.errors import Unreachable
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import EtcdClient, EtcdClients
-from quorate.runbooks.backup import BackupStepInput
 from tests.support.backup_steps import BackupRun, filled_cluster
 from tests.support.demo_cluster import inventory
 from tests.support.surveyed_cluster import SurveyedCluster

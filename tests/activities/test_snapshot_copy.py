@@ -8,12 +8,12 @@ import pytest
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.backup.snapshot_copy import CopyActivities
 from quorate.backup.catalogue import load_manifests
-from quorate.backup.restore_tools import format_tools_prefix, list_object_sizes
-from quorate.errors import BadInput, Denied, QuorateError, Unreachable
+from quorate.backup.programs import format_tools_prefix, list_object_sizes
+from quorate.backup_runbooks.backup import BackupResult
+from quorate.common.errors import BadInput, Denied, QuorateError, Unreachable
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore as StorePort
-from quorate.runbooks.backup import BackupResult
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster
 from tests.support.backup_with_tool import BackupWithTool

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
-from quorate.errors import Busy, CommandFailed, HostKeyChanged, HostKeyUnknown, Unreachable
+from quorate.common.errors import Busy, CommandFailed, HostKeyChanged, HostKeyUnknown, Unreachable
 from quorate.inventory.machines import Jump, Ssh
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import Command, Node, Ticket

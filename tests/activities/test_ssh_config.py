@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.ssh.config import SshConfig
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.remote.ssh_destination import SshDestination, SshIdentity, build_ssh_settings
 
 Configure = Callable[..., SshConfig]

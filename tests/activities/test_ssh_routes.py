@@ -17,7 +17,7 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from activities.adapters.ssh.config import SshConfig
 from activities.adapters.ssh.proxy import choose_proxy_shell
-from quorate.errors import Denied, HostKeyChanged, HostKeyUnknown, Unreachable
+from quorate.common.errors import Denied, HostKeyChanged, HostKeyUnknown, Unreachable
 from quorate.inventory.machines import Jump
 from quorate.remote.command import Node, format_ssh_command
 from quorate.remote.ssh_destination import build_ssh_settings, select_identities
@@ -254,7 +254,7 @@ class TestProxyCommand:
         self, servers: list[OpenSsh], hosts: SshHosts, proxy: LoggingProxy, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         for name in ("SILENT_S", "ANSWER_S"):
-            monkeypatch.setattr(f"activities.adapters.ssh.keepalive.{name}", 0.5)
+            monkeypatch.setattr(f"activities.adapters.ssh.sessions.{name}", 0.5)
 
         def cut_route(_progress: str) -> None:
             proxy.script.write_text("raise SystemExit(1)")

@@ -7,13 +7,19 @@ from pathlib import Path
 
 import pytest
 
-from activities.cluster.start_survey import examine_start, read_database_keys
-from quorate.distributions.bootstrap_data import STORED_PREFIXES, StoredData, parse_stored_data
-from quorate.distributions.server_settings import Setting
-from quorate.distributions.server_state import ServerState, read_server_state
-from quorate.distributions.start_checks import StartFindings
-from quorate.distributions.stored_nodes import CONTROL_PLANE_ROLE, NODES_PREFIX, StoredNode
-from quorate.restore.bootstrap_steps import describe_key_changes
+from activities.restore.start_survey import examine_start, read_database_keys
+from quorate.node.distributions.server_settings import Setting
+from quorate.node.distributions.server_state import ServerState, read_server_state
+from quorate.node.distributions.start_checks import (
+    CONTROL_PLANE_ROLE,
+    NODES_PREFIX,
+    STORED_PREFIXES,
+    StartFindings,
+    StoredData,
+    StoredNode,
+    parse_stored_data,
+)
+from quorate.restore.distributions import describe_key_changes
 from tests.support.k3s_data import RECORDING, build_snapshot
 
 RECORDED = json.loads(RECORDING.read_text())

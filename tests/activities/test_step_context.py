@@ -7,10 +7,10 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, Facts, begin_step, define_step
-from quorate.converge import Receipt
+from quorate.common.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
 from quorate.remote.command import Ticket
-from quorate.runbooks.undelete import UndeleteStepInput
+from quorate.undelete.runbook import UndeleteStepInput
 from tests.support.clock import ManualClock
 from tests.support.fake_api_server import verification_input
 from tests.support.journal import MemoryJournal

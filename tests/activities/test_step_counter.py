@@ -7,8 +7,8 @@ import pytest
 from temporalio.client import Client
 from temporalio.testing import ActivityEnvironment
 
-from activities.backup.preflight import PreflightActivities
-from activities.engine.step_counter import STEP_GAP_S, StepCounter
+from activities.backup.scheduled_run import PreflightActivities
+from activities.engine.interceptors import STEP_GAP_S, StepCounter
 
 
 async def no_attributes(_: Client) -> tuple[str, ...]:

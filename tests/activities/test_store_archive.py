@@ -8,18 +8,18 @@ import pytest
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.local.sqlite_store_cache import decode_listing, encode_listing
 from activities.adapters.stores.s3_clients import S3Stores
-from activities.backup.tool_copy import copy_restore_tools
+from activities.backup.program_upload import copy_restore_tools
 from quorate.backup.catalogue import load_backup_index
-from quorate.backup.restore_tools import choose_stored_tool
-from quorate.errors import Archived
+from quorate.backup.programs import choose_stored_tool
+from quorate.backup_runbooks.verify import find_due_verifications
+from quorate.common.errors import Archived
 from quorate.inventory.stores import S3, Azure
 from quorate.ports import StoredObject
-from quorate.runbooks.verify import find_due_verifications
 from tests.fakes.store import MemoryStore
 from tests.support.backup_with_tool import BackupWithTool
 from tests.support.s3_fault_proxy import Fault, run_fault_proxy
 from tests.support.signing import OWN_SIGNERS
-from worker.runtime.azure_extra import load_azure_stores
+from worker.runtime.store_wiring import load_azure_stores
 
 SECRETS = LocalSecrets({"KEY": "key", "SAS": "sv=1&sig=s"})
 RESTORING = "<IsRestoreInProgress>true</IsRestoreInProgress>"

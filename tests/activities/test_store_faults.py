@@ -10,8 +10,8 @@ import pytest
 from activities.adapters.stores.s3_store import S3Store
 from deploy.lab import s3 as lab_s3
 from quorate.backup.catalogue import load_manifests
-from quorate.errors import QuorateError
-from quorate.runbooks.backup import BackupResult
+from quorate.backup_runbooks.backup import BackupResult
+from quorate.common.errors import QuorateError
 from tests.fakes import database
 from tests.fakes.etcd import FakeCluster
 from tests.support.backup_steps import BackupRun, filled_cluster

@@ -11,13 +11,13 @@ from activities.attempt import report_progress
 from activities.backup.backup_removal import PruneActivities
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from quorate.backup.catalogue import BackupIndex, Manifest
-from quorate.backup.mark_signatures import MarkCheck
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.backup.restore_tools import choose_stored_tool
+from quorate.backup.programs import choose_stored_tool
+from quorate.backup.signatures import MarkCheck
 from quorate.backup.signers import TrustedSigners, sign_line
+from quorate.backup_runbooks.prune import PruneRequest, PruneResult, PruneStepInput
 from quorate.inventory.backup_policy import Retention
 from quorate.inventory.stores import Store
-from quorate.runbooks.prune import PruneRequest, PruneResult, PruneStepInput
 from tests.fakes.memory import PlainMemory
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.backup_with_tool import TOOL_PATH, BackupWithTool, find_tool_manifest

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from activities.engine.store_wrappers import TimeLimitedStore
-from quorate.errors import Missing, Unreachable
+from quorate.common.errors import Missing, Unreachable
 from quorate.ports import StoredObject
 from tests.fakes.store import MemoryStore
 

@@ -8,16 +8,16 @@ import pytest
 import zstandard
 
 from activities.backup import program_upload
-from quorate.backup.restore_tools import (
+from quorate.backup.programs import (
     NodeTool,
     find_stored_tool,
     find_tool_key,
     list_node_tools,
     select_missing_tools,
 )
-from quorate.converge import Heartbeat
-from quorate.errors import Corrupt, Denied, NoAnswer, QuorateError
-from quorate.incomplete_uploads import IncompleteUpload
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Corrupt, Denied, NoAnswer, QuorateError
+from quorate.common.incomplete_uploads import IncompleteUpload
 from quorate.node.facts.probe import NodeState
 from quorate.ports import StoredObject
 from quorate.remote.command import Command, Node

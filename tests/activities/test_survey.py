@@ -12,17 +12,16 @@ import pytest
 
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.survey import MANIFESTS_READ, SurveyTimeouts, has_too_few_running
-from quorate.advice import Advice
 from quorate.backup.catalogue import find_snapshot_directory, select_newest_manifests
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.cluster.answers import NOT_ASKED
 from quorate.cluster.data_source import STREAM
-from quorate.cluster.state import ClusterState, LastWrites, OutageDetails, RestoreChecks
+from quorate.cluster.state import NOT_ASKED, ClusterState, LastWrites, OutageDetails, RestoreChecks
+from quorate.common.advice import Advice
+from quorate.common.errors import Archived, Denied, NoAnswer, QuorateError, Unreachable
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.operation_records import encode_result
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
-from quorate.errors import Archived, Denied, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.inventory.machines import Jump, Kubernetes
 from quorate.inventory.stores import Store as StoreSettings
@@ -31,7 +30,7 @@ from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.ports import EtcdClient, ObjectStore
 from quorate.remote.command import Node
 from quorate.restore.gates import RestoreCase, check_quorum_lost
-from quorate.runbook import Outcome
+from quorate.runbooks.row import Outcome
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts, Unit
 from tests.fakes.memory import PlainMemory
@@ -142,7 +141,7 @@ class TestForwarding:
     def test_member_unreachable_without_ssh_forwarding_refuses_restore(
         self, surveyed: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr("activities.cluster.restore_survey.can_connect", lambda url: False)
+        monkeypatch.setattr("activities.restore.survey.can_connect", lambda url: False)
         (gate,) = [gate for gate in self.plan(surveyed, answers=False).refusals if gate.id == "not-forwarded"]
         assert gate.evidence == f"b: {self.FORBIDDEN}, and this machine cannot reach it directly"
         assert not gate.overridable

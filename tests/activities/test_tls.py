@@ -8,11 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.downloads import download_file
+from activities.adapters.http import HttpWebhooks, download_file
 from activities.adapters.tls import build_tls_context, open_memory_file
-from activities.adapters.webhooks import HttpWebhooks
 from deploy.lab.spec import S3
-from quorate.errors import Denied, Unreachable
+from quorate.common.errors import Denied, Unreachable
 from tests.support.repository import ROOT
 from tests.support.s3_stores import open_s3_store
 

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from activities.rolling.version_change import build_proof
+from quorate.drill.prove import build_prove_request
 from quorate.engine.approved_plan import NO_SNAPSHOT
 from quorate.engine.step_input import ClusterStepInput
-from quorate.runbooks.prove import build_prove_request
 from tests.support.edited_inventory import build_inventory
 
 

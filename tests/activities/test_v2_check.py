@@ -12,8 +12,8 @@ from activities.rolling.version_change import UpgradeActivities
 from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.node.programs.etcd_release import ReleaseProgram
 from quorate.remote.command import Command, Node, Ticket
-from quorate.rolling.upgrade_context import UpgradeContext
-from quorate.runbooks.upgrade import plan_upgrade
+from quorate.rolling.upgrade import plan_upgrade
+from quorate.rolling.upgrade_gates import UpgradeContext
 from tests.support.journal import MemoryJournal
 from tests.support.local_node import LocalNodes
 from tests.support.rolling_states import observe, request, settings

@@ -13,7 +13,7 @@ from pyrage import x25519
 from activities.adapters.crypto.age import PyrageCipher
 from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.binaries import AGE, make_recipe
-from quorate.errors import BadInput, Corrupt, Denied, Unreachable
+from quorate.common.errors import BadInput, Corrupt, Denied, Unreachable
 
 TEXT = os.urandom(1 << 16) * 5 + b"the end"
 AGAIN = b"".join

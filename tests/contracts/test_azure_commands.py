@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 import pytest
 
-from quorate.errors import BadInput, Denied
+from quorate.common.errors import BadInput, Denied
 from quorate.inventory.stores import Store
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.azurite import ACCOUNT, CONTAINER, Azurite, confine_to_loopback
@@ -144,7 +144,7 @@ def test_missing_extra_is_named_with_the_command_that_installs_it(
 def test_other_stores_do_not_load_the_library(tmp_path: Path, capsys: Capture) -> None:
     words = ["--config", str(InProcessCli(tmp_path, capsys).config), "snapshots", "ls", "demo"]
     program = (
-        "import sys, worker.daemon.main, worker.service.setup.store, worker.service.kit.archive, worker.__main__\n"
+        "import sys, worker.daemon.main, worker.service.setup.store, worker.service.kit, worker.__main__\n"
         f"worker.__main__.run_command_line({words})\n"
         "assert not {'azure', 'msal'} & sys.modules.keys()"
     )

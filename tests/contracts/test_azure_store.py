@@ -15,10 +15,9 @@ from azure.core.exceptions import AzureError
 
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.stores.azure_clients import CONNECT_TIMEOUT_S, FIRST_READ_BYTES, READ_BYTES, RETRIES
-from activities.adapters.stores.azure_errors import map_azure_errors
-from activities.adapters.stores.azure_store import BLOCK_BYTES, AzureStore
-from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
-from quorate.incomplete_uploads import IncompleteUpload
+from activities.adapters.stores.azure_store import BLOCK_BYTES, AzureStore, map_azure_errors
+from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
+from quorate.common.incomplete_uploads import IncompleteUpload
 from quorate.inventory.stores import Azure
 from tests.support.azure_stand_ins import (
     Answer,
@@ -31,7 +30,7 @@ from tests.support.azure_stand_ins import (
 )
 from tests.support.azurite import Azurite, confine_to_loopback
 from tests.support.store_checks import WORKS, rehearse
-from worker.runtime.azure_extra import load_azure_stores
+from worker.runtime.store_wiring import load_azure_stores
 from worker.runtime.temporal_server import find_free_port
 
 pytestmark = pytest.mark.server

@@ -21,15 +21,12 @@ from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.cluster.queries import write_absent_records
-from activities.drill.mistaken_deletion import remove_written_keys, write_own_keys
-from activities.streams.compression import decompress_any
+from activities.drill.data_faults import remove_written_keys, write_own_keys
+from activities.streams.codecs import decompress_any
 from activities.streams.snapshot_reader import check_pages
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
-from quorate.database.last_revision import find_last_revision
-from quorate.database.snapshot_check import SnapshotCheck, SnapshotProperties, join_blobs
-from quorate.database.wal import build_log_ends_command, read_log_ends, read_log_position
-from quorate.errors import (
+from quorate.common.errors import (
     BadInput,
     Corrupt,
     CredentialUnreadable,
@@ -40,13 +37,15 @@ from quorate.errors import (
     TlsRefused,
     Unreachable,
 )
-from quorate.etcd.key_ranges import get_range_end
+from quorate.drill.scenario import Mistake
+from quorate.etcd.database.last_revision import find_last_revision
+from quorate.etcd.database.snapshot_check import SnapshotCheck, SnapshotProperties, join_blobs
+from quorate.etcd.database.wal import build_log_ends_command, read_log_ends, read_log_position
+from quorate.etcd.key_ranges import GuardedWrite, StoredRecord, get_range_end, split_into_batches
 from quorate.etcd.members import EtcdTarget, HashKV, KeyValue, ListedMember
 from quorate.etcd.members_in_database import read_stored_members
-from quorate.etcd.transactions import GuardedWrite, StoredRecord, split_into_batches
 from quorate.ports import EtcdClient
-from quorate.restore.client_writes import build_whole_log_command, count_client_writes
-from quorate.scenario.fields import Mistake
+from quorate.restore.undo import build_whole_log_command, count_client_writes
 from tests.fakes.database import blobs, of_revisions
 from tests.fakes.etcd import FakeCluster
 from tests.support.etcd_processes import (

@@ -9,15 +9,15 @@ import pytest
 
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import ServedBackup
+from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
 from quorate.kubernetes.recreation import plan_recreation
-from quorate.kubernetes.written_fields import LAST_APPLIED
-from quorate.runbooks.extract import build_files
+from quorate.undelete.extract import build_files
 from tests.support.control_plane_processes import ControlPlane, run_control_plane
 from tests.support.deployment_tools import find_tool
 from tests.support.e2e.shop_namespace import DEFINITION
 from tests.support.waiting import wait_until
 from worker.cli.views.extract import render_extract_result
-from worker.service.backups.extract import ExtractResult, write_files
+from worker.service.backup.extract import ExtractResult, write_files
 
 pytestmark = [pytest.mark.server, pytest.mark.long]
 

@@ -16,11 +16,10 @@ from urllib.error import HTTPError
 import pytest
 
 from activities.adapters.etcd.watch import GrpcWatchedMembers
-from activities.continuous.fold import open_fold
-from activities.continuous.fold_proof import prove_log
+from activities.continuous.moment_snapshot import open_fold, prove_log
 from deploy.lab.process import poll_until
 from quorate.continuous.changes import Transaction
-from quorate.continuous.lease_times import LeaseTimes
+from quorate.continuous.leases import LeaseTimes
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import append_log, build_change_log

@@ -11,8 +11,8 @@ import pytest
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts
 from deploy.lab.lab import LabSpec, down, up
-from quorate.converge import converge
-from quorate.errors import Busy, CommandFailed, Superseded
+from quorate.common.converge import converge
+from quorate.common.errors import Busy, CommandFailed, Superseded
 from quorate.inventory.machines import Jump
 from quorate.node.data.data_directory import NodeClaim
 from quorate.node.data.free_space import build_receive_command, build_space_check

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from activities.undelete.snapshot_listing import SnapshotListingClient
+from activities.undelete.former_records import SnapshotListingClient
 from deploy.lab.process import poll_until
-from quorate.errors import Failed
-from quorate.etcd.hash_comparison import SMALL_DATABASE_BYTES
+from quorate.common.errors import Failed
+from quorate.etcd.consistency_checks import SMALL_DATABASE_BYTES
 from tests.support.addressed_cluster import Shell, open_shell
 from tests.support.etcd_processes import EtcdProcess, make_programs
 from tests.support.etcd_requests import measure_load, run_logging_etcd

@@ -17,17 +17,17 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.moment_search import read_moment_survey
-from activities.restore.moment_fold import MomentActivities
-from activities.streams.compression import decompress_zstd
+from activities.restore.source_snapshot import MomentActivities
+from activities.streams.codecs import decompress_zstd
 from quorate.backup.catalogue import Manifest, load_backup_index
+from quorate.common.errors import Corrupt, Denied
+from quorate.common.times import format_utc_time
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.engine.step_input import ClusterStepInput
 from quorate.engine.step_results import TakenSnapshot
-from quorate.errors import Corrupt, Denied
 from quorate.restore.moments import FOLD_STEP
-from quorate.runbooks.restore import plan_restore
-from quorate.text.times import format_utc_time
+from quorate.restore.runbook import plan_restore
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import AGE_CIPHER, BackupRun

@@ -6,11 +6,9 @@ from itertools import count
 
 import pytest
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from quorate.engine.approval import APPROVAL_NAMESPACE, build_signed_approval, check_passkey_origin
-from quorate.errors import BadInput, NotApproved
-from quorate.passkeys import build_challenge, convert_der_signature, find_passkey_signer
-from quorate.ssh_signatures import (
+from activities.adapters.crypto.signatures import SshSignatures
+from quorate.common.errors import BadInput, NotApproved
+from quorate.common.ssh_signatures import (
     PASSKEY_ALGORITHM,
     BrowserData,
     Signer,
@@ -20,6 +18,8 @@ from quorate.ssh_signatures import (
     parse_signature,
     unpack_strings,
 )
+from quorate.engine.approval import APPROVAL_NAMESPACE, build_signed_approval, check_passkey_origin
+from quorate.engine.passkeys import build_challenge, convert_der_signature, find_passkey_signer
 from tests.support.passkeys import ORIGIN, SoftwarePasskey, encode, run_shell
 
 MESSAGE = "quorate-approve v1\ncluster demo\n"

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import ActRun
-from quorate.database.last_revision import find_last_revision
+from quorate.common.converge import ActRun
+from quorate.etcd.database.last_revision import find_last_revision
 from quorate.node.data.data_directory import DataDir
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.data.own_database import OwnDatabase, find_damage, parse_status_revision, prove_open_database

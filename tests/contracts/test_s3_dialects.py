@@ -13,7 +13,7 @@ from activities.backup.upload_cleanup import abandon_upload, list_open_uploads
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Unreachable
+from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Unreachable
 from quorate.inventory.stores import S3
 from tests.support.demo_cluster import SNAPSHOT_BYTES
 from tests.support.in_process_cli import Capture, InProcessCli

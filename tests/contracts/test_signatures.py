@@ -13,10 +13,9 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from hypothesis import given
 from hypothesis import strategies as st
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from quorate.errors import NotApproved
-from quorate.ports import SignatureVerifier
-from quorate.ssh_signatures import (
+from activities.adapters.crypto.signatures import SshSignatures
+from quorate.common.errors import NotApproved
+from quorate.common.ssh_signatures import (
     ALGORITHMS_BY_KEY_TYPE,
     ARMOR_BEGIN,
     ARMOR_END,
@@ -26,6 +25,7 @@ from quorate.ssh_signatures import (
     parse_public_key,
     parse_signature,
 )
+from quorate.ports import SignatureVerifier
 from worker.cli.common.approval_signature import sign_with_key
 
 pytestmark = pytest.mark.slow

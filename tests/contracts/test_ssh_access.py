@@ -18,7 +18,7 @@ import pytest
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.ssh.commands import SshHosts, ignore_tick
 from deploy.lab.lab import Lab, LabSpec, down, node_exec, up
-from quorate.errors import Denied, HostKeyChanged, HostKeyUnknown, Unreachable
+from quorate.common.errors import Denied, HostKeyChanged, HostKeyUnknown, Unreachable
 from quorate.inventory.machines import Jump
 from quorate.remote.command import Node, build_node
 from tests.support.e2e.quorate_cli import QuorateCli

@@ -11,15 +11,14 @@ import pytest
 from botocore import exceptions as boto
 from botocore.awsrequest import AWSRequest
 
-from activities.adapters.stores.azure_store import AzureStore
-from activities.adapters.stores.azure_upload import format_block_id
+from activities.adapters.stores.azure_store import AzureStore, format_block_id
 from activities.adapters.stores.directory_store import ERROR_KINDS, DirectoryStore, map_disk_errors
 from activities.adapters.stores.s3_errors import get_error_kind
-from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
 from activities.adapters.stores.s3_store import S3Store
+from activities.adapters.stores.s3_upload import OBJECT_LISTING, VERSION_LISTING, ListingKind, list_rows
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
-from quorate.errors import AlreadyThere, BadInput, Corrupt, Denied, Missing, QuorateError, Unreachable
+from quorate.common.errors import AlreadyThere, BadInput, Corrupt, Denied, Missing, QuorateError, Unreachable
 from quorate.ports import ObjectStore
 from tests.fakes.store import MemoryStore
 from tests.support.far_link import run_far_link

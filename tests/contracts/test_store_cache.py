@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.local.sqlite_store_cache import SqliteStoreCache
-from quorate.errors import Failed
+from quorate.common.errors import Failed
 from quorate.ports import CachedStore, RememberedManifest, StoreCache, StoredObject
 from tests.fakes.memory import PlainMemory
 

@@ -10,12 +10,11 @@ from urllib.parse import parse_qs
 import pytest
 
 from activities.adapters.stores.s3_store import PART_BYTES
-from activities.continuous.backup_keeper import CHECK_S
-from activities.continuous.chain_survey import find_newest_first, survey_chain
+from activities.continuous.backup_keeper import CHECK_S, find_newest_first, survey_chain
 from activities.continuous.log_upkeep import REMOVAL_KEYS, LogUpkeep
 from quorate.backup import store_costs as costs
-from quorate.backup.cluster_listing import list_hidden_objects
 from quorate.backup.store_costs import JobCounts
+from quorate.backup.store_listing import list_hidden_objects
 from tests.support.change_log import append_log, make_transactions
 from tests.support.counted_site import CountedSite, run_counted_site
 from tests.support.fast_command import QUORATE

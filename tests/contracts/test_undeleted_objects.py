@@ -14,12 +14,11 @@ from activities.adapters.local.audit_files import FileJournals
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.drill.sandbox_session import ServedBackup
 from activities.engine.audited import AuditWriter
-from activities.undelete.creation import ObjectCreation
+from activities.undelete.deleted_objects import read_served_objects
 from activities.undelete.live_objects import LiveObjects
-from activities.undelete.served_objects import read_served_objects
-from activities.undelete.undelete_activities import wait_until_gone
+from activities.undelete.undelete_activities import ObjectCreation, wait_until_gone
+from quorate.common.errors import DidNotConverge
 from quorate.engine.undeletion import FormerState, UndeleteChoice, UndeletedObjects, Undeletion
-from quorate.errors import DidNotConverge
 from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.recreation import Recreation
 from quorate.remote.command import Ticket

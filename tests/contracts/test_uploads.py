@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.local.upload_files import FileUploads
-from quorate.errors import Failed
+from quorate.common.errors import Failed
 from quorate.ports import UploadRegistry
 from tests.fakes.uploads import MemoryUploads
 

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from deploy.lab.process import poll_until
-from quorate.advice import decode_advice
+from quorate.common.advice import decode_advice
 from tests.support.addressed_cluster import Shell, balance_ports, open_shell
 from tests.support.etcd_processes import EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
 from worker.inventory_file import load_settings

@@ -21,7 +21,7 @@ from docs.tools.tables.figures import (
     find_row,
     format_sources,
 )
-from quorate.schedule.due_runs import compute_schedule_offset_s
+from quorate.admission.scheduled_runs import compute_schedule_offset_s
 from tests.tools.bench.__main__ import (
     build_parser,
     choose_records,

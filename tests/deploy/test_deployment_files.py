@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from quorate.advice import advise
-from quorate.monitoring.obstacles import BackupObstacle
+from quorate.common.advice import advise
+from quorate.monitoring.notifications import BackupObstacle
 from tests.support.deployment_tools import CHART, COMPOSE_FILE, WORKFLOW
 from tests.support.e2e.quorate_cli import install_for_one_member
 from tests.support.repository import ROOT

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 import yaml
 
+from quorate.common.operation_ids import format_operation_id
 from quorate.engine.undeletion import UndeleteChoice
-from quorate.operation_ids import format_operation_id
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.control_plane_processes import ControlPlane, run_control_plane
 from tests.support.daemon_metrics import parse_metrics, scrape
@@ -18,8 +18,8 @@ from tests.support.waiting import wait_until
 from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.mistakes.undelete_sources import SourceSearch
-from worker.state.follower_states import read_follower_states
+from worker.service.undelete.undelete import SourceSearch
+from worker.state.daemon_notes import read_follower_states
 from worker.state.state_files import read_json_object
 
 pytestmark = [pytest.mark.server, pytest.mark.long]

@@ -21,7 +21,7 @@ from tests.support.waiting import wait_until
 from worker.inventory_file import Settings
 from worker.runtime.temporal_server import find_free_port, is_port_open
 from worker.runtime.wiring import Wiring
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 pytestmark = [pytest.mark.server, pytest.mark.long]
 CLUSTER = "demo"

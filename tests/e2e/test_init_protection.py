@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.crypto.signatures import load_signing_key
 from deploy.lab.lab import Lab, digest, load, node_exec, wreck
 from quorate.backup.catalogue import load_manifests
 from tests.support.e2e.labs import run_lab

@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 
 from deploy.lab.lab import Node, digest, load
-from quorate.runbooks.restore import RESTORE_STEPS
+from quorate.restore.runbook import RESTORE_STEPS
 from tests.support.e2e.inventory_edits import trust_keys
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.running_operations import wait_for_operation

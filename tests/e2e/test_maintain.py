@@ -12,7 +12,7 @@ from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import call_etcd
 from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.lab import Lab, Node, wreck
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from quorate.ports import EtcdClient
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers

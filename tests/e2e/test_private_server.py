@@ -17,7 +17,8 @@ from tests.support.fast_command import QUORATE
 from tests.support.terminal_session import run_on_terminal
 from tests.support.waiting import wait_until
 from tests.support.webhook_server import run_webhook_server
-from worker.runtime import server_access, temporal_server
+from worker.runtime import temporal_server
+from worker.runtime import temporal_server as server_access
 from worker.state.state_directory import is_own_directory
 
 pytestmark = pytest.mark.server

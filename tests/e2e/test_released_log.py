@@ -11,7 +11,7 @@ from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.released import LOG_VERSIONS, PORT, rewrite_database, unpack_running_home
 from tests.support.released_log import read_journal, serve_snapshot
 from tests.support.waiting import wait_until
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 pytestmark = [pytest.mark.server, pytest.mark.long]
 

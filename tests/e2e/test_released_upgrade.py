@@ -16,7 +16,7 @@ from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
 from tests.support.e2e.shop_namespace import kubectl
 from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 

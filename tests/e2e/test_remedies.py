@@ -9,8 +9,8 @@ from activities.adapters.etcd.client import GrpcEtcds
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.cluster.queries import try_asking
 from deploy.lab.leaf_certificates import sign_again
+from quorate.common.errors import QuorateError
 from quorate.diagnosis.cluster_size import FRAGMENTED_BYTES_MIN, is_fragmented
-from quorate.errors import QuorateError
 from quorate.remote.command import Ticket
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.cluster_health import wait_until_healthy

@@ -21,7 +21,7 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.lab import Lab, Node, digest, load, node_exec, wreck
 from deploy.lab.pki import Authority, Pair
 from deploy.lab.units import etcd_unit
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from tests.support.demo_cluster import LIVE
 from tests.support.e2e.labs import run_daemon, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node

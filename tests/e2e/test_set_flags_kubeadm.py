@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.kubernetes.kubeadm_record import read_etcd_arguments
+from quorate.kubernetes.kubeadm import read_etcd_arguments
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.flag_changes import QUOTA_MIB, fill_and_follow_advice
 

@@ -12,7 +12,7 @@ import pytest
 import yaml
 from temporalio.testing import WorkflowEnvironment
 
-from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.crypto.signatures import load_signing_key
 from deploy.lab.lab import Lab
 from deploy.lab.spec import S3, Etcd
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT

@@ -13,7 +13,7 @@ from activities.adapters.etcd.client import GrpcEtcds
 from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.lab import wreck
 from deploy.lab.process import poll_until
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from tests.support.demo_cluster import LIVE
 from tests.support.e2e.backup_policy import temporary_backup_policy
 from tests.support.e2e.next_commands import type_command

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
-from quorate.operation_ids import parse_operation_time
+from quorate.common.operation_ids import parse_operation_time
 from tests.support.e2e.deleted_application import (
     APPLY_CHART,
     CHART,

@@ -66,7 +66,7 @@ def test_daemon_that_cannot_replay_open_operation_does_not_start(
     wait_until(lambda: "backup.choose" in (quorate.state / "daemon.log").read_text())
     quorate.kill("daemon")  # at once: without etcd the backup fails after a few attempts, and is no longer open
     quorate.down()
-    edit(installed / "quorate/runbooks/backup.py", '"backup.choose"', '"backup.elect"')
+    edit(installed / "quorate/backup_runbooks/backup.py", '"backup.choose"', '"backup.elect"')
     refused = quorate.json("up", "--detach", exit_code=4)["error"]
     assert refused["kind"] == "other-version"
     assert f"cannot continue {open_one['operation']} on demo, which another build of Quorate 0." in refused["message"]
@@ -74,7 +74,7 @@ def test_daemon_that_cannot_replay_open_operation_does_not_start(
     assert "{" not in refused["message"]
     assert "up --detach  # with Quorate 0." in refused["next"]
     assert "was not running" in quorate.run("down").stdout
-    edit(installed / "quorate/runbooks/backup.py", '"backup.elect"', '"backup.choose"')
+    edit(installed / "quorate/backup_runbooks/backup.py", '"backup.elect"', '"backup.choose"')
     etcd.start()
     quorate.up()
     assert quorate.run("watch", open_one["operation"]).returncode == 0

@@ -6,8 +6,8 @@ import pytest
 
 from deploy.lab.lab import put_files
 from deploy.lab.machine import NodeFile
-from quorate.remote.batch import build_batch_script
 from quorate.remote.disk_sync import build_write_command
+from quorate.remote.guard import build_batch_script
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.power_cut import (
     list_lost_paths,

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from random import randbytes
 
-from quorate.database.bbolt import BBOLT_MAGIC, hash_fnv64a
-from quorate.database.bbolt import read_meta_page as meta_of
-from quorate.database.records import encode_key_value
+from quorate.etcd.database.bbolt import BBOLT_MAGIC, hash_fnv64a
+from quorate.etcd.database.bbolt import read_meta_page as meta_of
+from quorate.etcd.database.records import encode_key_value
 
 PAGE = 4096
 BRANCH, LEAF, META, FREELIST = 1, 2, 4, 0x10

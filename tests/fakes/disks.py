@@ -4,8 +4,8 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 
-from quorate.errors import Unreachable
-from quorate.etcd.disk_latency import DiskStats
+from quorate.common.errors import Unreachable
+from quorate.etcd.latencies import DiskStats
 from quorate.etcd.members import EtcdTarget
 
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass, field, replace
 
 import google_crc32c
 
-from quorate.converge import Heartbeat
-from quorate.errors import BadInput, Failed, Missing, Unreachable
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import BadInput, Failed, Missing, Unreachable
 from quorate.etcd.key_differences import PAGE_KEYS, KeyRecord
+from quorate.etcd.key_ranges import ABSENT, GuardedWrite, StoredRecord
 from quorate.etcd.members import EtcdStatus, EtcdTarget, HashKV, KeyValue, ListedMember
-from quorate.etcd.transactions import ABSENT, GuardedWrite, StoredRecord
 from quorate.ports import EtcdClient
 from tests.fakes import database
 

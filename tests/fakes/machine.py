@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from zlib import crc32
 
-from quorate.converge import ActRun, ActsDone, Heartbeat
-from quorate.errors import Busy, CommandFailed, Superseded, Unreachable
-from quorate.link import Link
+from quorate.common.converge import ActRun, ActsDone, Heartbeat
+from quorate.common.errors import Busy, CommandFailed, Superseded, Unreachable
+from quorate.common.link import Link
 from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.ports import RemoteNode

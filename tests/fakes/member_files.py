@@ -5,14 +5,14 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.converge import ActRun
-from quorate.database.last_revision import find_last_revision
-from quorate.database.wal import ENTRY_RECORD, METADATA_RECORD, STATE_RECORD, LogPosition, read_log_position
-from quorate.errors import CommandFailed
+from quorate.common.converge import ActRun
+from quorate.common.errors import CommandFailed
+from quorate.common.protobuf import encode_protobuf_field
+from quorate.etcd.database.last_revision import find_last_revision
+from quorate.etcd.database.wal import ENTRY_RECORD, METADATA_RECORD, STATE_RECORD, LogPosition, read_log_position
 from quorate.node.data.own_database import DAMAGE_EXIT
 from quorate.node.facts.probe import Probe
 from quorate.ports import RemoteNode
-from quorate.protobuf import encode_protobuf_field
 from quorate.remote.command import Command, Node, Ticket
 from tests.fakes import database
 from tests.fakes.machine import FakeHost, FakeHosts

@@ -6,9 +6,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from quorate.converge import Heartbeat
-from quorate.errors import AlreadyThere, Denied, Missing, QuorateError
-from quorate.incomplete_uploads import IncompleteUpload
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import AlreadyThere, Denied, Missing, QuorateError
+from quorate.common.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, StoredObject

@@ -3,10 +3,10 @@
 import pytest
 
 from quorate.cluster.state import Lineage
-from quorate.database.wal import LogPosition
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import advise_restore_despite_claim
-from quorate.errors import NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from tests.support.demo_cluster import LIVE, inventory
 from tests.support.manifests import BACKUP_TIME, manifest

@@ -8,17 +8,17 @@ import pytest
 
 from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore
 from quorate.backup.request import build_backup_request
+from quorate.backup_runbooks.prune import build_prune_request
+from quorate.backup_runbooks.verify import build_verify_request
+from quorate.common.errors import Refusal
 from quorate.drill.authorization import build_drill_request
+from quorate.drill.prove import build_prove_request
 from quorate.engine.operation import AdoptedOperation, OperationRequest, apply_authority, consent_to_sudo_log
 from quorate.engine.options import NO_OPTIONS, CertificateOptions, MembershipOptions, RestoreOptions
-from quorate.errors import Refusal
 from quorate.inventory.models import Inventory
-from quorate.restore.removed_members import RemovedMember
+from quorate.restore.former_members import RemovedMember
 from quorate.rolling.membership_gates import MembershipContext
-from quorate.runbooks.prove import build_prove_request
-from quorate.runbooks.prune import build_prune_request
-from quorate.runbooks.scale import plan_scale
-from quorate.runbooks.verify import build_verify_request
+from quorate.rolling.scale import plan_scale
 from tests.support.demo_plans import plan
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, build_inventory
 from tests.support.request_changes import change_request

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given, seed
 from hypothesis import strategies as st
 
-from quorate.advice import DECISION_FLAGS, NO_ADVICE, PROGRAM, Advice, advise, decode_advice
+from quorate.common.advice import DECISION_FLAGS, NO_ADVICE, PROGRAM, Advice, advise, decode_advice
 from worker.cli.views.terminal import format_next
 
 PIECES = (

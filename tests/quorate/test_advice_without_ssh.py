@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.advice import decode_advice
-from quorate.diagnosis.pull_advice import advise_pull
+from quorate.common.advice import decode_advice
+from quorate.diagnosis.refused_advice import advise_pull
 
 
 @pytest.mark.parametrize(

@@ -4,23 +4,22 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.advice import advise
 from quorate.cluster.history import find_foreign_members
 from quorate.cluster.state import ClusterState, LastWrites
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer, Unreachable
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.diagnosis.advisor import CONSEQUENCES, RUNNING_DAEMON, DaemonPresence, choose_next, list_causes
-from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.context import DiagnosisContext, FailedRestore
 from quorate.diagnosis.daemon_absence import add_missing_daemon, advise_adoption
-from quorate.diagnosis.failed_restores import FailedRestore
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.diagnosis.way_out import WayOut
-from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.members import ListedMember
-from quorate.node.controllers.controller_pause import SCRIPT
+from quorate.node.controllers import SCRIPT
 from quorate.node.facts.probe import PathState
 from quorate.node.supervision.log_errors import find_last_end, reports_damage
-from quorate.runbook_table import NODE_COMMANDS, list_runbooks
+from quorate.runbooks.table import NODE_COMMANDS, list_runbooks
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest

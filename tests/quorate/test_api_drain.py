@@ -11,7 +11,7 @@ from quorate.node.firewall.api_drain import (
     has_other_connections,
     parse_api_connections,
 )
-from quorate.runbooks.maintain import plan_maintain
+from quorate.rolling.maintain import plan_maintain
 from tests.support.rolling_states import OUTSIDE, api_node, observe, request, settings, url
 
 MIB = 1 << 20

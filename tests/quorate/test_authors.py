@@ -5,15 +5,14 @@ from datetime import UTC, datetime
 
 import pytest
 
-from quorate.continuous.actions import list_actions
 from quorate.continuous.burst_collector import list_bursts
-from quorate.continuous.burst_text import describe_action
+from quorate.continuous.bursts import describe_action, list_actions
 from quorate.continuous.changes import Change
 from quorate.continuous.versions import list_versions
 from quorate.engine.undeletion import UndeleteChoice
 from quorate.kubernetes.object_content import build_replacement, compare_content
 from quorate.kubernetes.stored_objects import POD_TEMPLATE, encode_message, encode_stored_object
-from quorate.undelete.targets import choose_deletion
+from quorate.undelete.selection import choose_deletion
 from tests.support.kubernetes_changes import WrittenLog, expand_key
 
 WEB = "deployments/shop/web"

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.etcd.space_usage import parse_quota_flag
+from quorate.etcd.defragmentation import parse_quota_flag
 from quorate.etcd.stream_room import (
     SizeReading,
     StreamRoom,

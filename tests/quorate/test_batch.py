@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import ActRun
-from quorate.errors import CommandFailed
-from quorate.remote import batch
+from quorate.common.converge import ActRun
+from quorate.common.errors import CommandFailed
+from quorate.remote import guard
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_rename_command
 
@@ -16,9 +16,9 @@ from quorate.remote.disk_sync import build_rename_command
 def ran(*acts: Command, look: str = "echo seen") -> tuple[tuple[ActRun, ...], str]:
     stdin = "".join(act.stdin for act in acts).encode()
     done = subprocess.run(
-        ["sh", "-c", batch.build_batch_script(acts, look)], input=stdin, capture_output=True, check=True
+        ["sh", "-c", guard.build_batch_script(acts, look)], input=stdin, capture_output=True, check=True
     )
-    return batch.parse_batch_output(acts, done.stdout.decode(), time.time())
+    return guard.parse_batch_output(acts, done.stdout.decode(), time.time())
 
 
 def touch(path: Path, *given: str) -> Command:
@@ -65,4 +65,4 @@ def test_batch_times_are_ordered_and_from_the_node() -> None:
 
 def test_truncated_batch_output_is_refused() -> None:
     with pytest.raises(CommandFailed, match="before the state of the node"):
-        batch.parse_batch_output((Command(("true",)),), "began\t1.0\n", 0.0)
+        guard.parse_batch_output((Command(("true",)),), "began\t1.0\n", 0.0)

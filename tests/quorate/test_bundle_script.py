@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.backup.bundle_script import build_bundle_script, list_script_rows
-from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.backup.bundle import build_bundle_script, list_script_rows
+from quorate.node.facts.static_pods import get_parked_path
 from quorate.node.tar_archive import PackedFile
 
 

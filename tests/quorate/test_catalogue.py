@@ -17,11 +17,11 @@ from quorate.backup.catalogue import (
     load_manifests,
     parse_manifest,
 )
+from quorate.common.errors import BadInput, Corrupt
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, load_lineages
-from quorate.errors import BadInput, Corrupt
 from quorate.etcd.key_differences import LiveKeys
-from quorate.runbook import Outcome
+from quorate.runbooks.row import Outcome
 from tests.fakes.etcd import CLUSTER
 from tests.fakes.store import MemoryStore
 from tests.support.manifests import STORED_BYTES, prod_manifest, store_with

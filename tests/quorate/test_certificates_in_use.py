@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.diagnosis.certificate_expiry import diagnose_certificate_expiry
+from quorate.diagnosis.certificates import diagnose_certificate_expiry
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedies import find_remedies
 from quorate.node.facts.certificates import DAY_S, Certificate, list_in_use

@@ -6,9 +6,9 @@ from quorate.node.firewall.client_firewall import (
     PEER_TABLE,
     WITNESS_TABLE,
     ClientFirewall,
+    PeerFirewall,
     build_rule_load,
 )
-from quorate.node.firewall.peer_firewall import PeerFirewall
 
 ETCD = ClientFirewall("etcd.service", (2379,))
 FILE = PathState("regular file", "root:root", "644", "1", 0)

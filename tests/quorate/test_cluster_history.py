@@ -7,8 +7,8 @@ import pytest
 
 from quorate.cluster.history import ClusterHistory, MemberData, find_cluster_id
 from quorate.cluster.state import Lineage
-from quorate.database.wal import LogPosition
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import build_state
 

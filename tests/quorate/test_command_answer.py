@@ -5,11 +5,11 @@ import subprocess
 
 import pytest
 
-from quorate.errors import CommandFailed
+from quorate.common.errors import CommandFailed
 from quorate.node.facts import diagnostics
 from quorate.node.facts.probe import Probe
 from quorate.node.probe_script import build_probe_script
-from quorate.remote.output_markers import OutputMarkers
+from quorate.remote.output import OutputMarkers
 
 MARKS = OutputMarkers("quorate-0123")
 

@@ -6,15 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.comparison.announcements import Announcement, announce_certificate_end
-from quorate.comparison.descriptions import describe_difference
-from quorate.comparison.kubernetes_observations import (
-    list_unasked_api_servers,
-    observe_kubeadm_record,
-    observe_node_marks,
-)
-from quorate.comparison.node_observations import observe_services, select_file_uses
-from quorate.comparison.observations import (
+from quorate.cluster.comparison.observations import (
     MISSING,
     NO_SECRETS,
     NODE_KINDS,
@@ -26,17 +18,35 @@ from quorate.comparison.observations import (
     Kind,
     Look,
     Observation,
+    list_unasked_api_servers,
+    observe_kubeadm_record,
+    observe_node_marks,
+    observe_services,
+    select_file_uses,
 )
-from quorate.comparison.regressions import Verdict, add_unset_fields, compare_looks, list_unknown_reasons
+from quorate.cluster.comparison.regressions import (
+    Announcement,
+    Verdict,
+    add_unset_fields,
+    announce_certificate_end,
+    compare_looks,
+    describe_difference,
+    list_unknown_reasons,
+)
+from quorate.common.times import format_utc_time
 from quorate.engine.approved_plan import Step
 from quorate.engine.before_and_after import list_announcements
 from quorate.inventory.machines import Component, Kubernetes
-from quorate.kubernetes.kubeadm_fields import RunningImages
+from quorate.kubernetes.kubeadm import RunningImages
 from quorate.node.facts.certificates import DAY_S, YEAR_S, Certificate
-from quorate.node.facts.file_users import FileUse, FileUser
-from quorate.node.facts.running_services import UsedFile, build_service_listing, parse_service_listing
+from quorate.node.facts.running_services import (
+    FileUse,
+    FileUser,
+    UsedFile,
+    build_service_listing,
+    parse_service_listing,
+)
 from quorate.ports import KubeNode
-from quorate.text.times import format_utc_time
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan
 from tests.support.node_pods import ListedPod, format_pods

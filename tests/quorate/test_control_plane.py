@@ -9,23 +9,23 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import NO_OPTIONS
-from quorate.errors import NoAnswer, Refusal
 from quorate.inventory.machines import Component, EtcdSettings, Kubernetes
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.facts import static_pod_state
+from quorate.node.facts import static_pods
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, Probe, UnitState, parse_probe_output
 from quorate.node.facts.processes import KUBELET_UNIT
 from quorate.node.probe_script import build_probe_script
+from quorate.restore import freeze
 from quorate.restore.gates import list_restore_gates
-from quorate.runbooks import freeze
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import build_state, change_state
@@ -137,7 +137,7 @@ class TestDuplicateManifests:
         (folder / "etcd.yaml").write_text(text)
         for name in copies:
             (folder / name).write_text(text.replace('"name": "etcd"}', f'"name": "{pod}"}}', 1).replace(DATA, mount))
-        command = ["sh", "-c", static_pod_state.build_manifest_script((f"{folder}/etcd.yaml",))]
+        command = ["sh", "-c", static_pods.build_manifest_script((f"{folder}/etcd.yaml",))]
         printed = subprocess.run(command, capture_output=True, text=True, check=False)
         return replace(NODE, programs=parse_probe_output(printed.stdout).programs)
 

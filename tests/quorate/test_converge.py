@@ -2,8 +2,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from quorate.converge import ActRun, ActsDone, Heartbeat, RemainingActs, Wait, converge
-from quorate.errors import CommandFailed, DidNotConverge
+from quorate.common.converge import ActRun, ActsDone, Heartbeat, RemainingActs, Wait, converge
+from quorate.common.errors import CommandFailed, DidNotConverge
 from tests.support.clock import ManualClock
 from tests.support.data_directories import ignore_heartbeat
 

@@ -7,7 +7,7 @@ import pytest
 from temporalio.client import Schedule, ScheduleActionStartWorkflow, ScheduleSpec, ScheduleState
 from temporalio.testing import WorkflowEnvironment
 
-from quorate.inventory.cron import parse_cron
+from quorate.inventory.backup_policy import parse_cron
 
 HOUR, DAY = 3600, 86400
 GOOD = {

@@ -12,10 +12,10 @@ import pytest
 
 from activities.backup.snapshot_examination import SnapshotExamination
 from activities.streams.checksums import drain_stream
+from quorate.common.errors import BadInput, Corrupt
 from quorate.continuous.fold import Fold
-from quorate.database.bbolt import PAGE_HEADER
-from quorate.database.last_revision import find_last_revision
-from quorate.errors import BadInput, Corrupt
+from quorate.etcd.database.bbolt import PAGE_HEADER
+from quorate.etcd.database.last_revision import find_last_revision
 from tests.fakes import database
 from tests.support.folds import build_put, build_tombstone, check_snapshot, ignore_progress, open_bytes, read_buckets
 

@@ -7,7 +7,7 @@ import pytest
 from quorate.backup.catalogue import ManifestMember
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
-from quorate.etcd.hash_comparison import compare_member_hashes
+from quorate.etcd.consistency_checks import compare_member_hashes
 from quorate.etcd.members import HashKV
 from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import inventory

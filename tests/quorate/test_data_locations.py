@@ -3,7 +3,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.engine.operation import StepRecord
-from quorate.restore.data_locations import describe_data_locations
+from quorate.restore.undo import describe_data_locations
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 

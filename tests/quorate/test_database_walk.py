@@ -7,13 +7,11 @@ from random import Random
 
 import pytest
 
-from quorate.database.bbolt import read_meta_page
-from quorate.database.branch_index import BranchIndex
-from quorate.database.content_digest import COUNTED_MAX, OTHER_PREFIXES, PREFIXES_MAX, get_key_prefix
-from quorate.database.page_check import PageCheck, PageCheckResult
-from quorate.database.page_reader import Compaction, PageReader, PageUsage
-from quorate.database.snapshot_check import PIECE_BYTES, join_blobs
-from quorate.errors import Corrupt
+from quorate.common.errors import Corrupt
+from quorate.etcd.database.bbolt import COUNTED_MAX, OTHER_PREFIXES, PREFIXES_MAX, get_key_prefix, read_meta_page
+from quorate.etcd.database.page_check import PageCheck, PageCheckResult
+from quorate.etcd.database.page_reader import BranchIndex, Compaction, PageReader, PageUsage
+from quorate.etcd.database.snapshot_check import PIECE_BYTES, join_blobs
 from tests.fakes.database import BRANCH, LEAF, PAGE, Element, database, inline, key, key_value, page
 from tests.fakes.database import Pages as Made
 from tests.fakes.database import meta as meta_page

@@ -4,8 +4,8 @@ import codecs
 
 import pytest
 
-from quorate.errors import BadInput
-from quorate.text.encoding import decode_file_text, encode_file_text
+from quorate.common.errors import BadInput
+from quorate.common.input_files import decode_file_text, encode_file_text
 
 TEXT = "name: Zürich\r\nhost: a\n"
 

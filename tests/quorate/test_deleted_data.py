@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.deleted_data import is_data_deleted
-from quorate.cluster.outdated_answers import is_quorum_doubtful, list_doubtful_members
+from quorate.cluster.late_answers import is_quorum_doubtful, list_doubtful_members
+from quorate.cluster.lost_data import is_data_deleted
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.member_data import diagnose_deleted_data
-from quorate.errors import NoAnswer
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import PodManifest
 from quorate.restore.gates import RestoreCase, check_quorum_lost

@@ -4,15 +4,15 @@ import random
 
 import pytest
 
-from quorate.continuous.actions import list_actions
 from quorate.continuous.burst_collector import list_bursts
+from quorate.continuous.bursts import list_actions
 from quorate.continuous.changes import Change
 from quorate.continuous.object_keys import ObjectKey, parse_object_key
 from quorate.continuous.versions import list_versions
 from quorate.engine.undeletion import UndeleteChoice
-from quorate.etcd.own_keys import UNDO_KEY
+from quorate.etcd.routine_keys import UNDO_KEY
 from quorate.kubernetes.stored_objects import decode_stored_object
-from quorate.undelete.targets import choose_deletion
+from quorate.undelete.selection import choose_deletion
 from tests.support.kubernetes_changes import WrittenLog, encode_custom_object, encode_object
 
 RELEASE, ENCRYPTED = "secrets/shop/sh.helm.release.v1.shop.v1", b"k8s:enc:aescbc:v1:key:data"

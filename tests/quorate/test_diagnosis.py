@@ -10,13 +10,13 @@ import pytest
 from quorate.cluster.state import ClusterState
 from quorate.diagnosis.advisor import RUNNING_DAEMON, choose_next
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.member_polls import is_majority_stopped, list_refusing_majority
+from quorate.diagnosis.polled_outages import is_majority_stopped, list_refusing_majority
 from quorate.diagnosis.rules import Finding, collect_findings
 from quorate.etcd.latencies import ClusterVitals, DatabaseFigures, MemberLatencies
 from quorate.etcd.members import HashKV, ListedMember
 from quorate.inventory.backup_policy import Schedule
 from quorate.inventory.machines import Sandbox
-from quorate.inventory.people import Objectives
+from quorate.inventory.policies import Objectives
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.firewall.client_firewall import CLIENT_TABLE
 from quorate.node.supervision.supervised_processes import get_process

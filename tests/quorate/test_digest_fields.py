@@ -7,7 +7,14 @@ from typing import Annotated, Any, get_args, get_type_hints
 from pydantic import BaseModel
 from pydantic_core import PydanticUndefined
 
-from quorate.digest_fields import Added, Coverage, InnerFields, NotApproved, dump_covered_fields, read_digest_fields
+from quorate.common.digest_fields import (
+    Added,
+    Coverage,
+    InnerFields,
+    NotApproved,
+    dump_covered_fields,
+    read_digest_fields,
+)
 from quorate.engine.approved_plan import ApprovedPlan
 from quorate.inventory.stores import Store
 
@@ -94,7 +101,9 @@ def list_unmarked_fields(kind: type) -> list[str]:
 
 def test_every_new_field_of_a_plan_is_marked() -> None:
     found = {kind.__name__: " ".join(list_unmarked_fields(kind)) for kind in list_classes(ApprovedPlan)}
-    assert found == FIRST_FIELDS, "write a new field as Added[...] or NotApproved[...]: see quorate/digest_fields.py"
+    assert found == FIRST_FIELDS, (
+        "write a new field as Added[...] or NotApproved[...]: see quorate/common/digest_fields.py"
+    )
 
 
 def test_every_marked_field_has_a_default_for_older_payloads() -> None:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import Wait, converge
-from quorate.errors import DidNotConverge, QuorateError, Refusal
+from quorate.common.converge import Wait, converge
+from quorate.common.errors import DidNotConverge, QuorateError, Refusal
 from quorate.node.data.data_directory import CACHE_WARM_UP_S, DataDir, NodeClaim
 from quorate.node.data.directory_swap import SELINUX_FILE, DirectoryOwnership
 from quorate.node.facts.probe import NodeState, PathState

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import RemainingActs, Wait
-from quorate.errors import CommandFailed, NoSpace
+from quorate.common.converge import RemainingActs, Wait
+from quorate.common.errors import CommandFailed, NoSpace
 from quorate.node.data import free_space
 from quorate.node.data.data_directory import DataDir
 from quorate.node.data.free_space import (

@@ -5,9 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import ActRun
+from quorate.common.converge import ActRun
 from quorate.node.supervision.static_pod import StaticPod
-from quorate.remote.batch import format_act
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import (
     add_early_sync,
@@ -17,7 +16,8 @@ from quorate.remote.disk_sync import (
     format_replacement,
     list_missing_syncs,
 )
-from quorate.runbooks.restore import RESTORE_STEPS
+from quorate.remote.guard import format_act
+from quorate.restore.runbook import RESTORE_STEPS
 from tests.fakes.machine import Unit
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan

@@ -7,42 +7,42 @@ from pathlib import Path
 import pytest
 from pydantic import TypeAdapter
 
-from quorate.advice import advise
-from quorate.cluster.answers import NOT_ASKED, PASSED, Answer, Passed
 from quorate.cluster.data_source import STREAM, MemberSource
-from quorate.cluster.state import ClusterState
-from quorate.converge import Receipt, RemainingActs, Wait
-from quorate.database.wal import LogPosition
-from quorate.diagnosis.snapshot_files import FOUND_FILE_OPTION, UNKNOWN_LOSS
-from quorate.distributions.start_checks import StartFindings
+from quorate.cluster.state import NOT_ASKED, PASSED, Answer, ClusterState, Passed
+from quorate.common.advice import advise
+from quorate.common.converge import Receipt, RemainingActs, Wait
+from quorate.common.errors import BadInput, DidNotConverge, NoAnswer, Refusal
+from quorate.diagnosis.recovery_sources import FOUND_FILE_OPTION, UNKNOWN_LOSS
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.recovery_option import build_restore_option
-from quorate.errors import BadInput, DidNotConverge, NoAnswer, Refusal
 from quorate.etcd.data_loss import RestoreSource
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.stores import Store
+from quorate.node.distributions.start_checks import StartFindings
 from quorate.node.facts.probe import NodeState, PathState, parse_probe_output
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_process
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command
-from quorate.restore.distribution_gates import SERVER_GATES
+from quorate.restore.distributions import SERVER_GATES
+from quorate.restore.freeze import is_awaiting_data
 from quorate.restore.node_plans import build_etcd_process
 from quorate.restore.outage import measure_restore
-from quorate.runbooks.freeze import is_awaiting_data
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import etcd_status
 from tests.support.demo_plans import plan_from_member
 from tests.support.manifests import manifest
+from tests.support.repository import ROOT
 from tests.support.state_changes import build_state
 from worker.service.operations.plans import choose_next_command
 
-SAMPLES = Path(__file__).parent / "samples" / "k3s-unit"
+SAMPLES = ROOT / "tests/quorate/samples/k3s-unit"
 DATA_DIR = "/var/lib/rancher/k3s/server/db/etcd"
 UNIT = K3sUnit("etcd", "k3s.service", (2379, 2380), 0.1)
 INVENTORY = """\

@@ -5,19 +5,19 @@ from pathlib import Path
 
 import pytest
 
-from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.rules import collect_findings
-from quorate.discovery.credential_files import DraftValue
-from quorate.discovery.installation import build_installation
-from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
-from quorate.discovery.node_survey import (
+from quorate.cluster.discovery.credential_files import DraftValue
+from quorate.cluster.discovery.installation import build_installation
+from quorate.cluster.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
+from quorate.cluster.discovery.node_survey import (
     ClientCredential,
     VisitedNode,
     find_distribution,
     list_client_credentials,
     list_servers_as_members,
 )
-from quorate.errors import NoAnswer, Refusal
+from quorate.common.errors import NoAnswer, Refusal
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.rules import collect_findings
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.inventory.models import Cluster

@@ -4,10 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.discovery.credential_files import DraftValue, build_kubeconfig_value, build_tls_values, list_tls_copies
-from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
-from quorate.discovery.node_survey import VisitedNode
-from quorate.errors import Refusal
+from quorate.cluster.discovery.credential_files import (
+    DraftValue,
+    build_kubeconfig_value,
+    build_tls_values,
+    list_tls_copies,
+)
+from quorate.cluster.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
+from quorate.cluster.discovery.node_survey import VisitedNode
+from quorate.common.errors import Refusal
 from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory

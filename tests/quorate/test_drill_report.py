@@ -6,9 +6,10 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
+from quorate.common.errors import Corrupt
+from quorate.drill.runbook import DataLoss, DrillObservations, DrillPeriod, FaultStageTimes
 from quorate.drill.verdict import build_drill_result
 from quorate.engine.recovery_times import Check, CreatedResource, OutageGap, ProbeResult, ProbeTries, RecoveryTimes
-from quorate.errors import Corrupt
 from quorate.report.builder import build_report
 from quorate.report.html_page import render_html_page
 from quorate.report.input import DRILL_RESULT_ADAPTER, ReportInput
@@ -16,8 +17,7 @@ from quorate.report.markdown import render_markdown
 from quorate.report.objectives import build_compared_operation
 from quorate.report.seal import open_sealed_report
 from quorate.report.trends import build_trends
-from quorate.runbook import DrillVerdict
-from quorate.runbooks.drill import DataLoss, DrillObservations, DrillPeriod, FaultStageTimes
+from quorate.runbooks.row import DrillVerdict
 from tests.support.drill_workflow import LEADER_FAILOVER, drill_request
 from tests.support.sample_reports import GOLDEN, HOSTILE, RECORDS, drill_result, make_file, report_of_drill
 from worker.runtime.wiring import build_signatures

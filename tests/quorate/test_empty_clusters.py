@@ -8,19 +8,19 @@ import pytest
 
 from quorate.cluster.data_source import find_member_source
 from quorate.cluster.state import ClusterState, Lineage
-from quorate.database.wal import LogPosition
+from quorate.common.errors import CommandFailed, CredentialUnreadable, LoginRefused, NoAnswer, TlsRefused, Unreachable
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.quorum import get_quorum_state
 from quorate.diagnosis.rules import collect_findings
-from quorate.errors import CommandFailed, CredentialUnreadable, LoginRefused, NoAnswer, TlsRefused, Unreachable
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Component
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.restore.gates import list_restore_gates
-from quorate.runbooks.thaw import plan_thaw
+from quorate.restore.thaw import plan_thaw
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.operations_on_fakes import OperationsOnFakes

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from quorate.node.facts.endpoint_pods import build_endpoint_pod_listing, is_endpoint_pod
+from quorate.node.facts.static_pods import build_endpoint_pod_listing, is_endpoint_pod
 
 
 @pytest.mark.parametrize(

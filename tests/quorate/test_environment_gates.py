@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate
-from quorate.errors import NoAnswer
 from quorate.etcd.members import ListedMember
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
@@ -19,7 +19,7 @@ from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.diagnostics import NodeDiagnostics, SecretFile
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.restore.gates import list_restore_gates
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import build_state, change_state

@@ -13,7 +13,7 @@ from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.facts.processes import PodManifest
 from quorate.node.flags.etcd_servers_flag import EtcdServersEdit, find_listed_urls, list_url_searches
 from quorate.node.probe_script import build_mention_script
-from quorate.runbooks.restore import add_node_steps, select_restore_steps
+from quorate.restore.runbook import add_node_steps, select_restore_steps
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import API_SERVER_UNIT_FILE, REMOVED_MEMBER_URL, plan, plan_without_c
 

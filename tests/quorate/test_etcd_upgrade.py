@@ -9,15 +9,15 @@ import pytest
 import yaml
 
 from activities.adapters.local.release_files import LocalReleases
+from quorate.common.errors import BadInput, Refusal
 from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.engine.plan import HoldChoice, Plan
-from quorate.errors import BadInput, Refusal
-from quorate.kubernetes.kubeadm_config import set_etcd_image
+from quorate.kubernetes.kubeadm import set_etcd_image
 from quorate.node.facts.probe import NodeState
 from quorate.node.flags.flag_edit import format_variable
 from quorate.node.programs.etcd_release import ReleaseProgram, derive_image, list_rehearsal_flags
-from quorate.rolling.upgrade_context import UpgradeContext
-from quorate.runbooks.upgrade import plan_upgrade
+from quorate.rolling.upgrade import plan_upgrade
+from quorate.rolling.upgrade_gates import UpgradeContext
 from tests.support.rolling_states import etcd_node, first_commit, observe, refused, request, settings, step_keys
 from worker.service.operations.requests import check_upgrade_target
 

@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from quorate.distributions.server_settings import ServerSettings, add_config_files
+from quorate.common.errors import NoAnswer
 from quorate.engine.undeletion import ObjectName, Undeletion
-from quorate.errors import NoAnswer
-from quorate.kubernetes.namespace_contents import NamespaceContents
 from quorate.kubernetes.recreation import plan_recreation
+from quorate.kubernetes.skipped_objects import NamespaceContents
+from quorate.node.distributions.server_settings import ServerSettings, add_config_files
 from quorate.undelete.comparison import index_objects
-from quorate.undelete.exact_gates import ControlNode
+from quorate.undelete.exact_gates import ControlNode, offer_admin_binding
 from quorate.undelete.exact_way import (
     OWNER_ANNOTATION,
     ExactWay,
@@ -20,8 +20,7 @@ from quorate.undelete.exact_way import (
     list_addon_parts,
     select_leading_nodes,
 )
-from quorate.undelete.locked_out import offer_admin_binding
-from quorate.undelete.stuck_deletions import list_blockers
+from quorate.undelete.obstacles import list_blockers
 from tests.support.demo_cluster import inventory
 
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import CommandFailed
+from quorate.common.errors import CommandFailed
 from quorate.node.supervision.log_errors import MESSAGE_LENGTH_MAX, find_exit_reason, quote_log
-from quorate.node.supervision.log_tail import build_tail_command
+from quorate.node.supervision.process_kind import build_tail_command
 from tests.support.etcd_processes import prepare_etcd
 
 TWICE = (

@@ -10,7 +10,7 @@ from quorate.engine.plan import Plan
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
 from quorate.kubernetes.kubeconfig import find_server_url
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import inventory
 from tests.support.stopped_clusters import TWO_NODES_GONE
 

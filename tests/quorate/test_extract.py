@@ -7,7 +7,9 @@ from typing import Any
 import pytest
 import yaml
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
+from quorate.drill.prove import build_reading_request
+from quorate.kubernetes.extracted_files import dump_manifests
 from quorate.kubernetes.kinds import (
     KubeObject,
     ObjectKind,
@@ -15,7 +17,7 @@ from quorate.kubernetes.kinds import (
     parse_custom_kind,
     parse_object_selectors,
 )
-from quorate.kubernetes.namespace_contents import NamespaceContents, ObjectRemark
+from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
 from quorate.kubernetes.recreation import KIND_ORDER, Recreation, plan_recreation
 from quorate.kubernetes.skipped_objects import (
     CONTROLLER_REASON,
@@ -24,11 +26,10 @@ from quorate.kubernetes.skipped_objects import (
     FINISHED_REASON,
     RECREATED_REASON,
     UNREAD_KINDS,
+    NamespaceContents,
+    ObjectRemark,
 )
-from quorate.kubernetes.written_fields import LAST_APPLIED
-from quorate.kubernetes.yaml_documents import dump_manifests
-from quorate.runbooks.extract import advise_apply, build_files
-from quorate.runbooks.prove import build_reading_request
+from quorate.undelete.extract import advise_apply, build_files
 from tests.support.demo_cluster import inventory
 from tests.support.resource_definitions import resource_definition
 

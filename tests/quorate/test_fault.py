@@ -7,16 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import RemainingActs, Wait
-from quorate.errors import Refusal
-from quorate.node.facts.probe import NodeState, PathState, UnitState
-from quorate.node.firewall.client_firewall import NFT_PATH
-from quorate.node.supervision.static_pod import StaticPod
-from quorate.node.supervision.systemd import SystemdUnit
-from quorate.remote.command import Command, Node, format_root_ssh
-from quorate.remote.guard import format_claim_test
-from quorate.remote.mounts import FSTAB
-from quorate.scenario.fault import (
+from quorate.common.converge import RemainingActs, Wait
+from quorate.common.errors import Refusal
+from quorate.drill.faults import (
     DRILL_TABLE,
     REPLACED_FILE_NOTE,
     HiddenFiles,
@@ -25,6 +18,13 @@ from quorate.scenario.fault import (
     WipedMember,
     format_manual_removal,
 )
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.node.firewall.client_firewall import NFT_PATH
+from quorate.node.supervision.static_pod import StaticPod
+from quorate.node.supervision.systemd import SystemdUnit
+from quorate.remote.command import Command, Node, format_root_ssh
+from quorate.remote.guard import format_claim_test
+from quorate.remote.mounts import FSTAB
 from tests.support.demo_cluster import SSH
 
 ETCD = SystemdUnit("etcd", "etcd.service", (2379,))

@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
+from quorate.drill.scenario import parse_scenario
 from quorate.inventory.parser import parse_inventory
-from quorate.scenario.fields import parse_scenario
 from tests.support.demo_cluster import INVENTORY
 from tests.support.repository import ROOT
 

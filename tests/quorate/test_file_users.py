@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.node.facts.file_users import RUNS, FileUse, build_user_listing, parse_file_users
+from quorate.node.facts.running_services import RUNS, FileUse, build_user_listing, parse_file_users
 
 Start = Callable[..., int]
 

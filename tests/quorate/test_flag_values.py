@@ -1,6 +1,6 @@
 import pytest
 
-from quorate.node.facts.flag_values import is_same_value
+from quorate.node.facts.effective_flags import is_same_value
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.node.facts.probe import UnitState
-from quorate.node.flags.flag_comparison import list_changed_flags, record_flags
+from quorate.node.flags.unknown_flags import list_changed_flags, record_flags
 
 ETCD = "/usr/bin/etcd"
 THEN = {"name": "m2", "quota-backend-bytes": "8589934592", "listen-client-urls": "https://10.0.0.2:2379"}

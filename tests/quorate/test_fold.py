@@ -4,14 +4,12 @@ from random import Random
 
 import pytest
 
+from quorate.common.errors import BadInput, Corrupt
 from quorate.continuous.changes import Change
-from quorate.continuous.fold import Fold
-from quorate.continuous.fold_index import KeyIndex
-from quorate.continuous.fold_proof import LiveRecords, collect_live_records, describe_differences
-from quorate.continuous.key_table import BLOCK_ROWS, KeyTable
-from quorate.database.bbolt import BRANCH_PAGE, PAGE_HEADER, read_meta_page
-from quorate.database.records import decode_key_value, encode_key_value, measure_key_value
-from quorate.errors import BadInput, Corrupt
+from quorate.continuous.fold import Fold, LiveRecords, collect_live_records, describe_differences
+from quorate.continuous.fold_index import BLOCK_ROWS, KeyIndex, KeyTable
+from quorate.etcd.database.bbolt import BRANCH_PAGE, PAGE_HEADER, read_meta_page
+from quorate.etcd.database.records import decode_key_value, encode_key_value, measure_key_value
 from tests.fakes import database
 from tests.support.folds import (
     build_put,

@@ -9,15 +9,20 @@ from pydantic import ValidationError
 
 from activities.continuous.compaction_wait import WAIT_S, wait_for_log
 from quorate.admission.inventory_edits import list_weakening_edits
-from quorate.continuous.backup_triggers import LOG_BYTES_MIN, OUTGROWN_EVERY_S, find_backup_reason
 from quorate.continuous.changes import Change, Transaction
-from quorate.continuous.continuation import MINORITY_WAIT_S, KeyComparison, choose_new_history, is_outvoted
+from quorate.continuous.follower_rules import (
+    LOG_BYTES_MIN,
+    MINORITY_WAIT_S,
+    OUTGROWN_EVERY_S,
+    KeyComparison,
+    choose_new_history,
+    find_backup_reason,
+    is_outvoted,
+)
 from quorate.continuous.follower_state import FollowerState
-from quorate.continuous.head_readings import HeadReading, HeadReadings
-from quorate.continuous.lease_times import SHORTEST_S, LeaseTimes
-from quorate.continuous.read_pace import LATE_REST_S, PAUSE_S_MAX, ReadPace
-from quorate.continuous.watch import ClusterHead, ClusterSetup
-from quorate.continuous.write_buffer import FULL_BYTES, WriteBuffer
+from quorate.continuous.leases import SHORTEST_S, LeaseTimes
+from quorate.continuous.pacing import LATE_REST_S, PAUSE_S_MAX, ReadPace
+from quorate.continuous.watch import FULL_BYTES, ClusterHead, ClusterSetup, HeadReading, HeadReadings, WriteBuffer
 from quorate.etcd.members import ListedMember
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.models import Inventory

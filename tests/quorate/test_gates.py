@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState, Lineage
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
 from quorate.node.facts import effective_flags

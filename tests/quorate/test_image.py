@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from activities.cluster.image_trial import add_image_problems
+from activities.cluster.node_details import add_image_problems
 from quorate.cluster.data_source import REPLAY, MemberSource
 from quorate.cluster.state import ClusterState
-from quorate.errors import BadInput, Refusal
+from quorate.common.errors import BadInput, Refusal
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.facts.processes import PodManifest
-from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.join.member_join import build_joining_etcd
 from quorate.node.programs.restore_tool import (
     ImagePrograms,
@@ -23,7 +23,7 @@ from quorate.node.programs.restore_tool import (
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.remote.command import Command
 from quorate.restore.node_plans import build_node_plan
-from quorate.runbooks.restore import add_node_steps, select_restore_steps
+from quorate.restore.runbook import add_node_steps, select_restore_steps
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import ETCD_IMAGE, plan, plan_with_tool_from_image

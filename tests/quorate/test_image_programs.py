@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from quorate.backup.image_programs import (
+from activities.adapters.crypto.signatures import SshSignatures
+from quorate.backup.programs import (
     API_SERVER,
     ETCD,
     ProgramRecord,
@@ -18,16 +18,15 @@ from quorate.backup.image_programs import (
     list_image_programs,
     read_program_records,
 )
-from quorate.backup.pod_sources import PodSource
-from quorate.backup.request import build_backup_request
+from quorate.backup.request import PodSource, build_backup_request
 from quorate.backup.signers import TrustedSigners
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
+from quorate.drill.prove import build_prove_request, build_reading_request
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import PodManifest
 from quorate.node.tar_archive import PackedFile
-from quorate.runbooks.prove import build_prove_request, build_reading_request
 from tests.fakes.store import MemoryStore
 from tests.support.demo_cluster import INVENTORY, node
 from tests.support.manifests import prod_manifest

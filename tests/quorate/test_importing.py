@@ -16,7 +16,7 @@ from activities.cluster.snapshot_files import decompress_file, open_local_file
 from quorate.backup.catalogue import SnapshotSource, find_newest_backup, parse_manifest
 from quorate.backup.snapshot_file import FileLocation
 from quorate.cluster.history import ClusterHistory, MemberData
-from quorate.errors import BadInput, Corrupt
+from quorate.common.errors import BadInput, Corrupt
 from tests.support.backup_steps import dump_snapshot, filled_cluster
 from tests.support.in_process_cli import InProcessCli
 from tests.support.manifests import prod_manifest

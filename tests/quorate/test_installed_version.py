@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.node.facts.probe import NodeState
-from quorate.node.programs.installed_version import build_version_query, parse_etcd_version
+from quorate.node.programs.etcd_release import build_version_query, parse_etcd_version
 from tests.support.demo_cluster import inventory
 from tests.support.visited_nodes import visited_node
 

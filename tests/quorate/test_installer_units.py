@@ -6,15 +6,14 @@ from pathlib import Path
 import pytest
 
 from quorate.backup.bundle import collect_program_flags, list_flag_paths
-from quorate.cluster.supervision import explain_unsupervised
-from quorate.discovery.inventory_draft import check_member
-from quorate.discovery.node_survey import VisitedNode, list_client_credentials
-from quorate.errors import BadInput, Refusal
-from quorate.node.facts.containers import build_runtime_script
+from quorate.cluster.control_plane import explain_unsupervised
+from quorate.cluster.discovery.inventory_draft import check_member
+from quorate.cluster.discovery.node_survey import VisitedNode, list_client_credentials
+from quorate.common.errors import BadInput, Refusal
 from quorate.node.facts.effective_flags import build_flags_script
+from quorate.node.facts.etcd_settings import list_certificate_files
 from quorate.node.facts.probe import PathState, parse_probe_output
-from quorate.node.facts.processes import NodeProcess, NodePrograms
-from quorate.node.facts.tls_files import list_certificate_files
+from quorate.node.facts.processes import NodeProcess, NodePrograms, build_runtime_script
 from quorate.node.join.member_join import build_joining_etcd
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
 from quorate.restore.node_plans import build_node_plan

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from quorate.discovery.inventory_addition import add_cluster
-from quorate.errors import BadInput
+from quorate.cluster.discovery.inventory_addition import add_cluster
+from quorate.common.errors import BadInput
 from quorate.inventory.writer import InventoryEntry, build_entry
 
 INVENTORY = """\

@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.inventory.machines import EtcdSettings
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from quorate.backup.request import dump_cluster_inventory
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.inventory.fields import parse_duration_s
-from quorate.inventory.member_removal import remove_members
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_files, parse_inventory
+from quorate.inventory.writer import remove_members
 from tests.support.demo_cluster import INVENTORY
 from tests.support.in_process_cli import Capture, InProcessCli
 

@@ -2,35 +2,35 @@
 
 import json
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
-from quorate.advice import Advice, advise
 from quorate.backup.catalogue import ManifestBundle
+from quorate.cluster.discovery.credential_files import DraftValue, build_kubeconfig_value, list_tls_copies
+from quorate.cluster.discovery.installation import list_server_units, read_k0s_installation, read_server_installation
+from quorate.cluster.discovery.inventory_draft import DraftInput, draft_inventory
+from quorate.cluster.discovery.node_survey import VisitedNode, build_second_probe
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.refused_advice import replace_refused_advice
 from quorate.diagnosis.rules import collect_advice, collect_findings
-from quorate.discovery.credential_files import DraftValue, build_kubeconfig_value, list_tls_copies
-from quorate.discovery.installation import list_server_units, read_k0s_installation, read_server_installation
-from quorate.discovery.inventory_draft import DraftInput, draft_inventory
-from quorate.discovery.node_survey import VisitedNode, build_second_probe
-from quorate.distributions.server_settings import Setting
-from quorate.distributions.server_state import read_server_state
-from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember, build_etcd_target, rename_members
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory
+from quorate.node.distributions.server_settings import Setting
+from quorate.node.distributions.server_state import read_server_state
 from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_probe_output
 from tests.support.demo_cluster import SSH
 from tests.support.distribution_clusters import build_inventory
 from tests.support.manifests import BACKUP_TIME, manifest
+from tests.support.repository import ROOT
 from tests.support.state_changes import build_state, change_state
 from tests.support.visited_nodes import listed_status, node_address, unreachable_node
 
-ANSWERS = json.loads((Path(__file__).parents[1] / "support/k3s_server_answers.json").read_text())
+ANSWERS = json.loads((ROOT / "tests/support/k3s_server_answers.json").read_text())
 ROWS = tuple(
     ListedMember(each["id"], each["name"], tuple(each["peer_urls"]), tuple(each["client_urls"]))
     for each in sorted(ANSWERS["status"]["members"], key=lambda each: each["name"])

@@ -6,15 +6,15 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState, Lineage
-from quorate.database.wal import LogPosition
+from quorate.common.errors import BadInput, NoAnswer
 from quorate.engine.plan import Plan
-from quorate.errors import BadInput, NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import DirectoryState, NodeState, UnitState
 from quorate.node.programs.temporary_etcd import DataReplay
 from quorate.restore.gates import list_restore_gates
-from quorate.restore.kept_data import KeptData, choose_kept_data, describe_kept_data_losses, find_kept_data
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
+from quorate.restore.sources import KeptData, choose_kept_data, describe_kept_data_losses, find_kept_data
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import plan, plan_after_abort
 from tests.support.restore_request import restore_request

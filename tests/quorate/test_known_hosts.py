@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import BadInput, Refusal
+from quorate.common.errors import BadInput, Refusal
 from quorate.remote.known_hosts import (
     HostKey,
     HostKeyRow,

@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorate.converge import Wait
+from quorate.common.converge import Wait
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
-from quorate.node.supervision.kubelet_restart import KubeletRestart
+from quorate.node.supervision.process_restart import KubeletRestart
 
 KNOWN = KubeletRestart("/home")
 MARK = PathState("regular file", "root:root", "600", "1", 0)

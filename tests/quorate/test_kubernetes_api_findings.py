@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.common.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer
 from quorate.diagnosis.advisor import list_causes
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.kubernetes_api import diagnose_kubernetes_api
-from quorate.errors import CredentialUnreadable, Denied, Forbidden, NoAnswer
+from quorate.diagnosis.control_plane import diagnose_kubernetes_api
 from quorate.inventory.machines import Kubernetes
 from quorate.kubernetes.api_health import ApiHealth, LeaderLease, parse_leader_lease, parse_webhook_rejection
 from quorate.node.facts.probe import UnitState

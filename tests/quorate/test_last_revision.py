@@ -5,14 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from quorate.database.last_revision import (
+from quorate.common.errors import Corrupt
+from quorate.etcd.database.last_revision import (
     LastRevision,
     build_file_part_command,
+    build_prefetch_command,
+    find_file_part,
     find_last_revision,
     is_database_empty,
+    parse_file_parts,
 )
-from quorate.database.page_prefetch import build_prefetch_command, find_file_part, parse_file_parts
-from quorate.errors import Corrupt
 from tests.fakes.database import Element, database, key
 
 

@@ -1,6 +1,6 @@
 import pytest
 
-from quorate.node.controllers.controller_leases import LeaderElection, parse_leader_election
+from quorate.node.controllers import LeaderElection, parse_leader_election
 
 SCHEDULER = "kube-scheduler"
 

@@ -9,17 +9,17 @@ import pytest
 from quorate.cluster.data_source import STREAM, MemberHoldings, MemberSource, describe_member_losses
 from quorate.cluster.revision_loss import count_revisions_since, describe_lost_revisions
 from quorate.cluster.state import ClusterState, Lineage
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.left_out_nodes import exclude_left_out_nodes
+from quorate.diagnosis.membership import exclude_left_out_nodes
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.rules import Finding, collect_findings
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer, Refusal
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.firewall.block_removed import BLOCK_RULES_FILE, BlockedAddresses
 from quorate.node.firewall.client_firewall import NFT_PATH
-from quorate.runbooks import restore, thaw
-from quorate.runbooks.replace_member import plan_replace_member
+from quorate.restore import runbook, thaw
+from quorate.restore.replace_member import plan_replace_member
 from tests.support.demo_cluster import etcd_status
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.runbook_commands import StepRunner
@@ -91,7 +91,7 @@ def test_thaw_does_not_start_left_out_nodes(offline: OperationsOnFakes) -> None:
 
 def test_next_restore_leaves_out_same_absent_node(offline: OperationsOnFakes) -> None:
     there = replace(seen(offline, "c", away="b"), etcd=dict.fromkeys("abc", AWAY), reads={})
-    whole = restore.plan_restore(offline.request("restore"), there)
+    whole = runbook.plan_restore(offline.request("restore"), there)
     assert whole.chosen.without == ("b",)
     assert [share.member for share in whole.chosen.shares] == ["a", "c"]
     assert not {"node-unreachable", "majority-unreachable"} & {gate.id for gate in whole.refusals}

@@ -7,17 +7,17 @@ import pytest
 
 from quorate.cluster.data_source import REPLAY, STAGED, MemberHoldings, find_member_source
 from quorate.cluster.state import ClusterState
-from quorate.database.wal import LogPosition
+from quorate.common.errors import LoginRefused, NoAnswer
 from quorate.engine.step_input import NodeStepInput
-from quorate.errors import LoginRefused, NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.inventory.machines import Auth
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import DataDir
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.programs.temporary_etcd import TemporaryEtcd
+from quorate.restore.environment_gates import choose_rehearsal_source
 from quorate.restore.gates import list_restore_gates
-from quorate.restore.login_rehearsal import choose_rehearsal_source
-from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, plan_restore, select_restore_steps
+from quorate.restore.runbook import REHEARSAL_STEPS, RESTORE_STEPS, plan_restore, select_restore_steps
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import plan, plan_with_authentication
 from tests.support.manifests import manifest

@@ -2,11 +2,11 @@
 
 import pytest
 
-from quorate.cluster.connectivity import list_dial_targets
-from quorate.errors import BadInput
+from quorate.cluster.outage_causes import list_dial_targets
+from quorate.common.errors import BadInput
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
-from quorate.inventory.warnings import K0S_LOOPBACK, list_member_warnings
+from quorate.inventory.parser import K0S_LOOPBACK, list_member_warnings
 from quorate.node.firewall.block_removed import list_member_addresses
 from quorate.node.flags.etcd_servers_flag import list_removed_urls
 from quorate.rolling.api_servers import ApiProcess, choose_servers

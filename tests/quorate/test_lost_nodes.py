@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import BadInput
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import BadInput
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.firewall.block_removed import (
     BLOCK_RULES_FILE,
@@ -25,7 +25,7 @@ from quorate.node.firewall.block_removed import (
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.node.flags.etcd_servers_flag import list_flag_followups
 from quorate.restore.former_members import MemberChanges, describe_member_changes
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan_without_c
 from tests.support.lost_quorum import WHOLE

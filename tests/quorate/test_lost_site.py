@@ -9,12 +9,12 @@ import pytest
 import yaml
 from pydantic import TypeAdapter
 
-from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.crypto.x509_issue import X509Issuer
+from activities.adapters.crypto.x509 import X509Issuer, X509Reader
 from deploy.lab.kubeconfig import format_kubeconfig
 from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import BadInput, Corrupt, NoAnswer, Refusal
 from quorate.continuous.changes import Change, Moment, Transaction
 from quorate.continuous.log_moments import ResolvedMoment
 from quorate.continuous.moment_choice import MomentChoice
@@ -22,7 +22,6 @@ from quorate.continuous.moment_survey import survey_moment
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import BadInput, Corrupt, NoAnswer, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
@@ -32,15 +31,14 @@ from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import CRI_SOCKET_ANNOTATION, KubeNode
 from quorate.restore.former_members import find_control_plane_role
-from quorate.site.addresses import AddressRewrite, choose_templates
-from quorate.site.bundle_contents import BundleContents, parse_bundle
-from quorate.site.certificates import Authorities, CertificateRewrite, list_authority_texts
-from quorate.site.credentials import make_credentials
-from quorate.site.gates import NewNode, SiteSurvey, list_old_ports, list_site_gates
-from quorate.site.node_files import KUBELET_PAIR, KUBELET_PAIR_LINK, build_site_files
-from quorate.site.node_names import require_old_hostname
-from quorate.site.plan import build_site_move, plan_site_restore, plan_source_refusal, require_new_machines
-from quorate.site.volumes import describe_tied_volumes
+from quorate.restore.site.addresses import AddressRewrite, choose_templates
+from quorate.restore.site.bundle_contents import BundleContents, parse_bundle
+from quorate.restore.site.certificates import Authorities, CertificateRewrite, list_authority_texts
+from quorate.restore.site.credentials import make_credentials
+from quorate.restore.site.followups import describe_tied_volumes
+from quorate.restore.site.gates import NewNode, SiteSurvey, list_old_ports, list_site_gates
+from quorate.restore.site.node_files import KUBELET_PAIR, KUBELET_PAIR_LINK, build_site_files, require_old_hostname
+from quorate.restore.site.plan import build_site_move, plan_site_restore, plan_source_refusal, require_new_machines
 from tests.support.lost_site import (
     AUTHORITY,
     KUBELET_CONFIG,

@@ -9,31 +9,30 @@ import yaml
 from quorate.backup.bundle import is_bundle_path
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
-from quorate.distributions.stored_nodes import ETCD_ROLE, StoredNode
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import Options, RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
-from quorate.node.controllers.controller_hold import ControllerHold
+from quorate.node.controllers import ControllerHold
+from quorate.node.distributions.start_checks import ETCD_ROLE, StoredNode
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.node.tar_archive import PackedFile
 from quorate.ports import KubeNode
-from quorate.runbooks.thaw import plan_thaw
-from quorate.site.addresses import AddressRewrite, is_old_node
-from quorate.site.bundle_contents import BundleContents, BundledNode
-from quorate.site.bundled_server import BundledServer
-from quorate.site.credentials import join_server_credentials, locate_server_credentials
-from quorate.site.endpoint import find_old_endpoint
-from quorate.site.gates import NewNode, SiteSurvey, list_old_ports
-from quorate.site.new_entry import list_usable_addresses
-from quorate.site.node_files import SiteFiles
-from quorate.site.plan import build_site_move, build_site_probe, plan_site_restore
-from quorate.site.server_files import build_server_files, read_server
+from quorate.restore.site.addresses import AddressRewrite, is_old_node
+from quorate.restore.site.bundle_contents import BundleContents, BundledNode
+from quorate.restore.site.credentials import join_server_credentials, locate_server_credentials
+from quorate.restore.site.followups import find_old_endpoint
+from quorate.restore.site.gates import NewNode, SiteSurvey, list_old_ports
+from quorate.restore.site.new_entry import list_usable_addresses
+from quorate.restore.site.node_files import SiteFiles
+from quorate.restore.site.plan import build_site_move, build_site_probe, plan_site_restore
+from quorate.restore.site.server_files import BundledServer, build_server_files, read_server
+from quorate.restore.thaw import plan_thaw
 from tests.support.cluster_states import HEALTHY
 from tests.support.manifests import manifest
 

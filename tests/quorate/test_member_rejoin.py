@@ -10,30 +10,30 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.founders import list_lone_servers
-from quorate.converge import Decide, converge
+from quorate.cluster.lost_data import list_lone_servers
+from quorate.common.converge import Decide, converge
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
-from quorate.distributions.rejoin import (
+from quorate.engine.plan import Plan
+from quorate.etcd.members import ListedMember
+from quorate.inventory.distributions import DISTRIBUTION_BY_ID
+from quorate.inventory.machines import Member
+from quorate.node.data.data_directory import DataDir
+from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.distributions.rejoin import (
     RejoinSituation,
     build_join_file,
     describe_differing_keys,
     list_join_problems,
     list_rejoin_followups,
 )
-from quorate.distributions.server_state import ServerState
-from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer, Refusal
-from quorate.etcd.members import ListedMember
-from quorate.inventory.distributions import DISTRIBUTION_BY_ID
-from quorate.inventory.machines import Member
-from quorate.node.data.data_directory import DataDir
-from quorate.node.data.directory_swap import DirectoryOwnership
+from quorate.node.distributions.server_state import ServerState
 from quorate.node.facts.probe import NodeState
-from quorate.node.join.member_rejoin import MemberRejoin
+from quorate.node.join.member_join import MemberRejoin
 from quorate.remote.command import Command
-from quorate.runbooks.replace_member import plan_replace_member, select_rejoin_steps
+from quorate.restore.replace_member import plan_replace_member, select_rejoin_steps
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.demo_plans import replacement_plan
 from tests.support.k3s_data import LocalServer

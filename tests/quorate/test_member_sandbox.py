@@ -8,14 +8,11 @@ from typing import Any
 import pytest
 
 from quorate.admission.requests import admit_request
-from quorate.errors import BadInput, NoAnswer, Refusal
-from quorate.etcd.members import EtcdStatus, ListedMember
-from quorate.inventory.models import Cluster
-from quorate.node.facts.probe import NodeState
-from quorate.node.facts.processes import NodeProcess, NodePrograms, PodManifest
-from quorate.runbooks.prove import build_prove_request, build_reading_request
-from quorate.sandbox.api_server import ENCRYPTION_FLAG, SandboxApiServer
-from quorate.sandbox.member_choice import (
+from quorate.common.errors import BadInput, NoAnswer, Refusal
+from quorate.drill.prove import build_prove_request, build_reading_request
+from quorate.drill.sandbox.api_server import ENCRYPTION_FLAG, SandboxApiServer, find_node_process, read_node_keys
+from quorate.drill.sandbox.etcd_server import SLICE, MemberLimits
+from quorate.drill.sandbox.member_choice import (
     MemberPlacement,
     MemberSurvey,
     NodeRoom,
@@ -24,8 +21,10 @@ from quorate.sandbox.member_choice import (
     describe_placement,
     parse_node_room,
 )
-from quorate.sandbox.member_files import find_node_process, read_node_keys
-from quorate.sandbox.member_limits import SLICE, MemberLimits
+from quorate.etcd.members import EtcdStatus, ListedMember
+from quorate.inventory.models import Cluster
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.processes import NodeProcess, NodePrograms, PodManifest
 from tests.support.edited_inventory import build_inventory
 from tests.support.sandbox_trial import TRIAL
 

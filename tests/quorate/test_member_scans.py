@@ -3,9 +3,9 @@
 import pytest
 
 from quorate.backup.catalogue import LiveKeyCounts
-from quorate.engine.member_scans import describe_scans, is_listing_unnoticed
+from quorate.engine.gates import describe_scans, is_listing_unnoticed
 from quorate.engine.procedure import load_procedure
-from quorate.runbook_table import get_runbook
+from quorate.runbooks.table import get_runbook
 from tests.support.backup_steps import BackupRun
 
 

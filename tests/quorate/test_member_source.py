@@ -16,19 +16,19 @@ from quorate.cluster.data_source import (
     find_newer_members,
 )
 from quorate.cluster.state import ClusterState
-from quorate.converge import Wait
-from quorate.database.wal import LogPosition
+from quorate.common.converge import Wait
+from quorate.common.errors import BadInput, CommandFailed, NoAnswer, Refusal
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
-from quorate.errors import BadInput, CommandFailed, NoAnswer, Refusal
+from quorate.etcd.database.wal import LogPosition
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store
 from quorate.node.facts.probe import DirectoryState, NodeState, PathState, UnitState
 from quorate.node.programs.temporary_etcd import DataReplay, list_client_tls_flags
+from quorate.restore import runbook
 from quorate.restore.gates import list_restore_gates
-from quorate.runbooks import restore
-from quorate.runbooks.restore import MEMBER_SNAPSHOT_STEPS, RESTORE_STEPS, order_restore_steps
+from quorate.restore.runbook import MEMBER_SNAPSHOT_STEPS, RESTORE_STEPS, order_restore_steps
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import TEMPORARY_ETCD, plan, plan_from_member
 from tests.support.state_changes import build_state, change_state
@@ -166,7 +166,7 @@ def test_replay_timeout_grows_with_database_size(gib: int, least_s: float, setti
     large = node(paths={f"{LIVE}/member/snap/db": replace(DB, size_bytes=gib * 2**30)})
     whole = seen(nodes={"a": large, "b": large, "c": NoAnswer("connection refused")})
     request = OperationRequest("op", "demo", settings, Store(directory="/s"), "ann", RestoreOptions(from_member="a"))
-    steps = {step.key: step for step in restore.plan_restore(request, whole).chosen.steps}
+    steps = {step.key: step for step in runbook.plan_restore(request, whole).chosen.steps}
     assert steps["replay"].patience_s == least_s
     (run,) = DATA_REPLAY.start(here(STOPPED, LIVE, COPY), 0)  # type: ignore[misc]
     assert "--property=TimeoutStartSec=infinity" in run.argv

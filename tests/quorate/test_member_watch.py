@@ -5,12 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.errors import NoAnswer
-from quorate.etcd.disk_latency import DiskStats
+from quorate.common.errors import NoAnswer
+from quorate.drill.sandbox.etcd_server import MemberLimits
+from quorate.drill.sandbox.member_choice import MemberPlacement, MemberReadings
+from quorate.etcd.latencies import DiskStats
 from quorate.etcd.members import EtcdStatus, ListedMember
-from quorate.sandbox.member_choice import MemberPlacement
-from quorate.sandbox.member_limits import MemberLimits
-from quorate.sandbox.member_watch import MemberReadings
 
 PLACEMENT = MemberPlacement("b", MemberLimits(2**30, 100, 2**20), 2**20, usual_fsync_s=0.002)
 MEMBERS = tuple(ListedMember(each, each, (), ()) for each in "abc")

@@ -2,15 +2,14 @@
 
 from pathlib import Path
 
-from quorate.advice import Advice, advise, decode_advice
 from quorate.cluster.outage_causes import OutageCause
+from quorate.common.advice import Advice, advise, decode_advice
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.merge import merge_findings, merge_options
 from quorate.diagnosis.recovery_options import offer_cause_removal
-from quorate.diagnosis.rules import collect_findings
+from quorate.diagnosis.rules import collect_findings, merge_findings, merge_options
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.errors import NoAnswer
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.probe import NodeState, UnitState
 from tests.support.demo_cluster import inventory

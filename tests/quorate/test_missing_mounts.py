@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from activities.engine.step_ticket import list_needed_directories
+from activities.engine.step_context import list_needed_directories
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import Refusal
 from quorate.diagnosis.advisor import RUNNING_DAEMON, choose_next
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.options import MemberOptions, ReplacementOptions, TidyOptions
-from quorate.errors import Refusal
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
@@ -24,10 +24,10 @@ from quorate.remote import guard
 from quorate.remote.command import Command, Ticket
 from quorate.remote.mounts import MissingMount
 from quorate.restore.replace_gates import REPLACE_GATES, ReplaceContext
-from quorate.runbooks.restore import plan_restore
-from quorate.runbooks.start_member import START_GATES, StartContext
-from quorate.runbooks.thaw import plan_thaw
-from quorate.runbooks.tidy import decide_leftovers
+from quorate.restore.runbook import plan_restore
+from quorate.restore.thaw import plan_thaw
+from quorate.restore.tidy import decide_leftovers
+from quorate.rolling.start_member import START_GATES, StartContext
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, WIPED_NODE, node_with_etcd
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import plan

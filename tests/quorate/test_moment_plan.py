@@ -5,23 +5,22 @@ from pathlib import Path
 
 import pytest
 
-from quorate.advice import advise
 from quorate.backup.catalogue import LiveKeyCounts
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer
 from quorate.continuous.changes import Change, Moment, Transaction
 from quorate.continuous.follower_state import ChainEnd, FollowerState
-from quorate.continuous.log_moments import ResolvedMoment
+from quorate.continuous.log_moments import ResolvedMoment, describe_moment
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.moment_survey import MomentSurvey, survey_moment
-from quorate.continuous.moment_text import describe_moment
 from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options, find_survivor_ahead
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.errors import NoAnswer
 from quorate.report.time_format import format_interval
 from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import BACKUP_TIME, manifest

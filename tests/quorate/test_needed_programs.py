@@ -12,7 +12,7 @@ from quorate.node.probe_script import build_probe_script
 from tests.support.demo_cluster import node
 from tests.support.node_scripts import find_scripts, find_shell_constants
 from tests.support.repository import ROOT
-from worker.service.doctor.packages import check_packages
+from worker.service.doctor.node import check_packages
 from worker.service.setup.discovery import InitResult
 from worker.service.setup.findings import list_notes, list_setup_findings
 

@@ -9,20 +9,20 @@ import pytest
 
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import NO_OPTIONS, LayOptions, ReplacementOptions
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.machines import Component, EtcdSettings, Kubernetes
 from quorate.inventory.models import Cluster
 from quorate.node.facts.diagnostics import NodeDiagnostics, SecretFile
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.facts.processes import KUBELET_UNIT
-from quorate.runbooks import lay, replace_member, thaw
+from quorate.restore import lay, replace_member, thaw
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.request_changes import change_request

@@ -11,20 +11,26 @@ import yaml
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.etcd.members import ListedMember
-from quorate.kubernetes.kubeadm_record import read_etcd_servers, set_etcd_servers
+from quorate.kubernetes.kubeadm import read_etcd_servers, set_etcd_servers
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import KUBELET_KUBECONFIG
 from quorate.node.facts.running_services import parse_dependent_pods
-from quorate.node.join.kubeadm_forecast import build_forecast_command, parse_forecast
-from quorate.node.join.kubeadm_join import KubeadmJoin, find_joined_member, format_join_config
-from quorate.node.join.kubeadm_settings import JoinSettings, KubeadmNode, parse_kubeadm_node
+from quorate.node.join.kubeadm_join import (
+    JoinSettings,
+    KubeadmJoin,
+    KubeadmNode,
+    build_forecast_command,
+    find_joined_member,
+    format_join_config,
+    parse_forecast,
+    parse_kubeadm_node,
+)
 from quorate.node.process_setup import build_process_setup, build_setup_query, parse_setup_answers
 from quorate.ports import KubeNode
 from quorate.remote.command import Command
-from quorate.rolling.membership_context import MembershipContext
-from quorate.rolling.node_comparison import NodeSetup, compare_nodes
-from quorate.runbooks.migrate import plan_migrate
-from quorate.runbooks.scale import plan_scale
+from quorate.rolling.membership_context import MembershipContext, NodeSetup, compare_nodes
+from quorate.rolling.migrate import plan_migrate
+from quorate.rolling.scale import plan_scale
 from tests.support.kubeadm_states import CONFIG, INSTALLED, PKI, TAINT, build_kubeadm_case
 from tests.support.node_pods import ListedPod, format_pods
 from tests.support.rolling_states import (

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.discovery.node_survey import (
+from quorate.cluster.discovery.node_survey import (
     ClientCredential,
     VisitedNode,
     build_roster,
@@ -15,7 +15,7 @@ from quorate.discovery.node_survey import (
     list_client_urls,
     list_unvisited_members,
 )
-from quorate.errors import Refusal
+from quorate.common.errors import Refusal
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from tests.support.visited_nodes import (
     MANIFEST_DIR,

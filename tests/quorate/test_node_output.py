@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from quorate.errors import CommandFailed, QuorateError
+from quorate.common.errors import CommandFailed, QuorateError
 from quorate.node.facts.probe import UnitState, parse_probe_output
 from tests.support.repository import ROOT
 

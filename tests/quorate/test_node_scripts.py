@@ -5,20 +5,19 @@ import subprocess
 
 from activities.adapters.ssh.commands import _build_survey_script
 from activities.adapters.ssh.rate_probe import RECEIVER
-from quorate.backup.bundle_script import _BUNDLE_SCRIPT
+from quorate.backup.bundle import _BUNDLE_SCRIPT
+from quorate.drill.faults import _HIDE, _UNHIDE, HiddenFiles, NetworkCut, StoppedProcess, WipedMember
 from quorate.node.facts.diagnostics import DiagnosticsRequest
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import Probe
 from quorate.node.programs.restore_tool import ImagePrograms, RestoreTool
 from quorate.node.programs.sample_restore import build_sample_restore
-from quorate.node.supervision.port_waits import build_listener_wait
+from quorate.node.supervision.static_pod import build_listener_wait
 from quorate.node.supervision.supervised_processes import get_process
-from quorate.remote.batch import build_batch_script
 from quorate.remote.disk_sync import build_write_command
-from quorate.remote.login_shell import encode_line
+from quorate.remote.guard import build_batch_script
 from quorate.remote.mounts import build_mount_script
-from quorate.remote.output_markers import OutputMarkers
-from quorate.scenario.fault import _HIDE, _UNHIDE, HiddenFiles, NetworkCut, StoppedProcess, WipedMember
+from quorate.remote.output import OutputMarkers, encode_line
 from tests.support.demo_cluster import node
 from tests.support.node_scripts import find_scripts, find_shell_constants
 

@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from quorate.kubernetes.kubeadm_config import parse_config
+from quorate.kubernetes.kubeadm import parse_config
 from quorate.node.facts.effective_flags import parse_config_file
 from quorate.node.facts.processes import parse_pod_manifest
 

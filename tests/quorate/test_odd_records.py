@@ -9,24 +9,24 @@ import pytest
 
 from activities.undelete.deleted_records import open_deleted_records
 from activities.undelete.former_records import SelectedRecords
-from quorate.continuous.actions import list_actions
-from quorate.continuous.backup_triggers import name_secret_key
 from quorate.continuous.burst_collector import BurstCollector, list_bursts
-from quorate.continuous.burst_text import describe_action, describe_burst, describe_keys
+from quorate.continuous.bursts import describe_action, describe_burst, describe_keys, list_actions
 from quorate.continuous.changes import Change
-from quorate.continuous.moment_survey import list_lost_writes
-from quorate.continuous.moment_warnings import MomentWarnings
+from quorate.continuous.follower_rules import name_secret_key
+from quorate.continuous.moment_survey import MomentWarnings, list_lost_writes
 from quorate.continuous.object_keys import parse_object_key
 from quorate.continuous.versions import list_versions
 from quorate.engine.undeletion import UndeleteChoice
-from quorate.etcd.transactions import StoredRecord
-from quorate.kubernetes.kubeadm_fields import (
+from quorate.etcd.key_ranges import StoredRecord
+from quorate.kubernetes.extracted_files import dump_manifests
+from quorate.kubernetes.kubeadm import (
     RunningImages,
     correct_etcd_arguments,
     correct_server_list,
     correct_versions,
     list_record_edits,
 )
+from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
 from quorate.kubernetes.object_content import build_replacement, compare_content
 from quorate.kubernetes.stored_objects import (
     JSON_LEVELS_MAX,
@@ -35,12 +35,9 @@ from quorate.kubernetes.stored_objects import (
     encode_stored_object,
     is_understood,
 )
-from quorate.kubernetes.written_fields import LAST_APPLIED
-from quorate.kubernetes.yaml_documents import dump_manifests
 from quorate.undelete.comparison import list_compared_names
 from quorate.undelete.differences import StateComparison
-from quorate.undelete.record_keys import RecordKeys, decode_object
-from quorate.undelete.record_problems import FormerRecord, find_record_problem
+from quorate.undelete.record_keys import FormerRecord, RecordKeys, decode_object, find_record_problem
 from tests.support.kubernetes_changes import WrittenLog, expand_key
 
 MUTATIONS = 60  # of each object; raise it for a deeper search

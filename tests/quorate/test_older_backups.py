@@ -8,33 +8,33 @@ import pytest
 
 from quorate.backup.catalogue import Manifest, ManifestMember, SnapshotSource
 from quorate.backup.request import BackupRequest
-from quorate.cluster.state import ClusterState
-from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.rules import collect_advice
-from quorate.engine.plan import Plan
-from quorate.errors import Unreachable
-from quorate.etcd.members import EtcdTarget
-from quorate.inventory.machines import Component, Kubernetes
-from quorate.inventory.stores import Store
-from quorate.kubernetes.kubeadm_fields import (
-    RunningImages,
-    correct_server_list,
-    correct_versions,
-    list_record_edits,
-    list_record_fields,
-)
-from quorate.node.facts.flag_values import V2_NOTE
-from quorate.node.flags.unknown_flags import drop_removed_arguments
-from quorate.restore.former_members import MemberChanges, compare_members
-from quorate.restore.gates import list_restore_gates
-from quorate.runbooks.backup import (
+from quorate.backup_runbooks.backup import (
     BackupSource,
     BackupStepInput,
     NodeInformation,
     StreamedSnapshot,
     list_backup_notes,
 )
-from quorate.runbooks.restore import plan_restore
+from quorate.cluster.state import ClusterState
+from quorate.common.errors import Unreachable
+from quorate.diagnosis.context import DiagnosisContext
+from quorate.diagnosis.rules import collect_advice
+from quorate.engine.plan import Plan
+from quorate.etcd.members import EtcdTarget
+from quorate.inventory.machines import Component, Kubernetes
+from quorate.inventory.stores import Store
+from quorate.kubernetes.kubeadm import (
+    RunningImages,
+    correct_server_list,
+    correct_versions,
+    list_record_edits,
+    list_record_fields,
+)
+from quorate.node.facts.effective_flags import V2_NOTE
+from quorate.node.flags.unknown_flags import drop_removed_arguments
+from quorate.restore.former_members import MemberChanges, compare_members
+from quorate.restore.gates import list_restore_gates
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.request_changes import change_request

@@ -9,7 +9,7 @@ from quorate.backup.snapshot_file import FileLocation, FoundSnapshot
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.option_comparison import compare_recovery_options, get_restored_data, judge_other_ways
 from quorate.diagnosis.recovery_options import find_recovery_options
-from quorate.diagnosis.snapshot_files import offer_found_file
+from quorate.diagnosis.recovery_sources import offer_found_file
 from quorate.engine.approved_plan import MomentSource
 from quorate.engine.plan import Gate
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption

@@ -7,10 +7,10 @@ import pytest
 
 from quorate.cluster.outage_causes import find_outage_causes
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.diagnosis.startup import is_member_starting
-from quorate.errors import NoAnswer
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, PathState, UnitState

@@ -1,6 +1,6 @@
 """A gap begins with the first try that failed and ends with the next that went through; nobody else says so."""
 
-from quorate.drill.probe_log import ProbeLog, resume_probe_log
+from quorate.drill.outage import ProbeLog, resume_probe_log
 from quorate.engine.recovery_times import OutageGap, ProbeTries
 
 WRITE, READ = ("etcd", "write"), ("etcd", "read")

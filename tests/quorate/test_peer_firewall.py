@@ -7,7 +7,7 @@ import pytest
 
 from quorate.inventory.machines import EtcdSettings
 from quorate.node.facts.probe import UnitState
-from quorate.node.firewall.peer_firewall import PeerFirewall
+from quorate.node.firewall.client_firewall import PeerFirewall
 from quorate.restore.node_plans import build_peer_firewall
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import plan

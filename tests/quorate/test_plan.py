@@ -9,17 +9,16 @@ from hypothesis import strategies as st
 
 from quorate.backup.catalogue import SnapshotSource
 from quorate.cluster.state import ClusterState, Lineage
-from quorate.digest_fields import Coverage, read_digest_fields
+from quorate.common.digest_fields import Coverage, read_digest_fields
+from quorate.common.errors import NoAnswer
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.plan import Gate, HoldChoice, Plan, split_gates
 from quorate.engine.step_input import ClusterStepInput
-from quorate.errors import NoAnswer
-from quorate.etcd.consistency_checks import find_wrong_revision
+from quorate.etcd.consistency_checks import can_bump_revision, compute_revision_bump, find_wrong_revision
 from quorate.etcd.members import compute_cluster_id, compute_member_id
-from quorate.etcd.revision_bump import can_bump_revision, compute_revision_bump
 from quorate.node.facts.probe import DirectoryState, NodeState, PathState, UnitState, parse_probe_output
-from quorate.restore.canary_writes import (
+from quorate.restore.extra_steps import (
     PUTS_MAX,
     PUTS_PER_S,
     UNHEARD_REVISIONS,
@@ -27,9 +26,9 @@ from quorate.restore.canary_writes import (
     WRITTEN_REVISIONS,
     compute_revision_mark,
     find_overtaken_mark,
+    keep_approved_listing,
 )
-from quorate.restore.key_listing_step import keep_approved_listing
-from quorate.runbooks.restore import RESTORE_STEPS, plan_restore
+from quorate.restore.runbook import RESTORE_STEPS, plan_restore
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.demo_plans import plan as small_plan
 from tests.support.manifests import manifest

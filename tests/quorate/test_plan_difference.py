@@ -7,16 +7,21 @@ import pytest
 
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
 from quorate.cluster.data_source import MemberSource
+from quorate.common.ssh_signatures import Signer
 from quorate.continuous.changes import Moment
-from quorate.engine.approved_plan import ApprovedPlan, BundleRef, MemberReplacement, MomentSource, NodePlan
-from quorate.engine.first_member import FirstMember
+from quorate.engine.approved_plan import (
+    ApprovedPlan,
+    BundleRef,
+    FirstMember,
+    MemberReplacement,
+    MomentSource,
+    NodePlan,
+)
 from quorate.engine.plan import Gate
 from quorate.engine.plan_differences import compare_plans, find_void_reason
-from quorate.engine.reversion import Reversion
-from quorate.engine.undeletion import Undeletion
+from quorate.engine.undeletion import Reversion, Undeletion
 from quorate.inventory.stores import Store
 from quorate.node.firewall.block_removed import BlockedAddresses
-from quorate.ssh_signatures import Signer
 from tests.support.demo_plans import JOINING_ETCD, node_plan, plan
 
 PLAN = plan(people=2)

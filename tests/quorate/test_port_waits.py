@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.node.supervision.port_waits import build_accept_wait, build_listener_wait
+from quorate.node.supervision.static_pod import build_accept_wait, build_listener_wait
 
 NEVER_S = 600
 DEADLINE_S = 60

@@ -6,18 +6,16 @@ from dataclasses import dataclass, fields
 import pytest
 from pydantic import TypeAdapter
 
-from quorate.discovery.etcd_settings import build_process_entry
+from quorate.cluster.discovery.etcd_settings import build_process_entry
 from quorate.inventory.machines import Component, EtcdSettings
 from quorate.node.facts.diagnostics import DiagnosticsRequest
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.probe_script import build_probe_script
 from quorate.node.supervision import supervised_processes
-from quorate.node.supervision.distribution_unit import K3sUnit
-from quorate.node.supervision.k0s_unit import K0sUnit
+from quorate.node.supervision.distribution_unit import K0sUnit, K3sUnit, Rke2Unit
 from quorate.node.supervision.log_errors import build_error_query
 from quorate.node.supervision.process_kind import ProcessKind
 from quorate.node.supervision.process_restart import ProcessRestart
-from quorate.node.supervision.rke2_unit import Rke2Unit
 from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.supervised_processes import (
     PROCESS_KINDS,

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from quorate.discovery.backup_settings import Protection
-from quorate.discovery.credential_files import DraftValue, build_tls_values
-from quorate.discovery.earlier_backups import explain_lost_data, list_cluster_names, list_signers
-from quorate.discovery.inventory_draft import DraftInput, draft_inventory
+from activities.adapters.crypto.signatures import SshSignatures
+from quorate.cluster.discovery.backup_settings import Protection
+from quorate.cluster.discovery.credential_files import DraftValue, build_tls_values
+from quorate.cluster.discovery.etcd_settings import explain_lost_data, list_cluster_names, list_signers
+from quorate.cluster.discovery.inventory_draft import DraftInput, draft_inventory
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory

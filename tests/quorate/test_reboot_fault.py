@@ -6,10 +6,15 @@ import subprocess
 import pytest
 
 from activities.drill.drill_activities import read_own_boot
+from quorate.drill.faults import (
+    CONTAINER_MARKS,
+    RebootedMachine,
+    StoppedProcess,
+    build_boot_query,
+    list_boot_problems,
+)
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.supervision.systemd import SystemdUnit
-from quorate.scenario.fault import StoppedProcess
-from quorate.scenario.reboot import CONTAINER_MARKS, RebootedMachine, build_boot_query, list_boot_problems
 
 STOPPED = StoppedProcess(SystemdUnit("etcd", "etcd.service", (2379,)), "quorate-drill-1-1", 75.0, "/claim")
 

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
-from quorate.database.wal import LogPosition
+from quorate.common.errors import CommandFailed, NoAnswer
+from quorate.common.quantities import format_age
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.rules import collect_findings
-from quorate.errors import CommandFailed, NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import EtcdStatus
 from quorate.node.facts.diagnostics import NodeDiagnostics
-from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
-from quorate.text.age import format_age
+from quorate.restore.longer_look import LONGER_LOOK_OPTION
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, node_with_etcd
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest

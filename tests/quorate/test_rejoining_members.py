@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.database.wal import LogPosition
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
-from quorate.errors import NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import BACKUP_TIME

@@ -6,16 +6,16 @@ from datetime import timedelta
 import pytest
 from pydantic import ValidationError
 
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.remedy_guards import REMEDY_GUARDS, RemedyContext, RemedyRun, Sighting
 from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.engine.gates import list_gates
 from quorate.engine.options import MemberOptions
-from quorate.errors import NoAnswer
-from quorate.inventory.remedy_policy import FaultKind, Remedies
+from quorate.inventory.policies import FaultKind, Remedies
 from quorate.node.facts.certificates import DAY_S, Certificate
-from quorate.runbooks.start_member import plan_start
+from quorate.rolling.start_member import plan_start
 from tests.support.cluster_states import NO_ANSWER
 from tests.support.manifests import BACKUP_TIME
 from tests.support.repository import ROOT

@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.engine.options import ReplacementOptions
-from quorate.runbooks.replace_member import plan_replace_member
+from quorate.restore.replace_member import plan_replace_member
 from tests.support.rolling_states import etcd_node, observe, request, settings
 
 GIB = 1 << 30

@@ -7,6 +7,7 @@ from html.parser import HTMLParser
 
 import pytest
 
+from quorate.drill.runbook import DataLoss
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_times import TIME_DEFINITIONS, Check, CreatedResource
@@ -15,15 +16,13 @@ from quorate.report.builder import build_report
 from quorate.report.chart_layout import CHART_LEFT, CHART_WIDTH
 from quorate.report.compliance import SECTION_HEADINGS
 from quorate.report.document import REPORT_ADAPTER, Deviation, Report, encode_report
-from quorate.report.html_page import render_html_page
-from quorate.report.html_style import PAGE_STYLE
+from quorate.report.html_page import PAGE_STYLE, render_html_page
 from quorate.report.input import CANARY_LEASE, ReportInput, get_recovery_times
 from quorate.report.markdown import render_markdown
 from quorate.report.objectives import build_compared_operation, judge_outcome
 from quorate.report.trends import build_trends
-from quorate.runbook import DrillVerdict, Judgement
-from quorate.runbook_table import get_runbook
-from quorate.runbooks.drill import DataLoss
+from quorate.runbooks.row import DrillVerdict, Judgement
+from quorate.runbooks.table import get_runbook
 from tests.support.sample_reports import (
     CREATED_AT,
     GOLDEN,

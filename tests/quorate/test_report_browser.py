@@ -6,8 +6,7 @@ from pathlib import Path
 import pytest
 
 from deploy.lab.chromium import Chromium, make_chromium
-from quorate.report.html_page import TEMPLATES
-from quorate.report.html_style import PAGE_STYLE
+from quorate.report.html_page import PAGE_STYLE, TEMPLATES
 from tests.support.sample_reports import REPORTS, make_file
 
 pytestmark = pytest.mark.server

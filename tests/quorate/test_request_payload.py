@@ -11,6 +11,7 @@ import pytest
 from temporalio.api.common.v1 import Payload
 from temporalio.contrib.pydantic import pydantic_data_converter
 
+from quorate.admission.scheduled_runs import build_due_maintenance
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.operation import OperationRequest, RequestPayload, build_operation_request
 from quorate.engine.options import (
@@ -29,11 +30,9 @@ from quorate.engine.options import (
     UpgradeTarget,
     get_options_type,
 )
-from quorate.engine.reversion import Reversion, RevertItem
-from quorate.engine.undeletion import UndeleteChoice
+from quorate.engine.undeletion import Reversion, RevertItem, UndeleteChoice
 from quorate.inventory.machines import Authority
-from quorate.runbook_table import get_runbook, list_runbooks
-from quorate.schedule.due_runs import build_due_maintenance
+from quorate.runbooks.table import get_runbook, list_runbooks
 from tests.support.edited_inventory import build_inventory
 from tests.support.released import RELEASED
 from tests.support.repository import ROOT

@@ -8,17 +8,17 @@ import pytest
 
 from quorate.backup.catalogue import LATEST, find_backup
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import BadInput
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import collect_findings
-from quorate.errors import BadInput
 from quorate.etcd.members import ListedMember
 from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import change_state
-from worker.service.health.cluster_health import ClusterHealth, summarize_health
-from worker.service.health.overview import Overview, ServerState
+from worker.service.diagnosis.cluster_health import ClusterHealth, summarize_health
+from worker.service.diagnosis.overview import Overview, ServerState
 from worker.service.json.overview import build_cluster_answer
 
 BACKUP = manifest()

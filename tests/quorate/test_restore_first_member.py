@@ -6,18 +6,22 @@ import pytest
 
 from quorate.cluster.data_source import IN_PLACE
 from quorate.cluster.state import ClusterState
-from quorate.database.wal import LogPosition
+from quorate.common.errors import NoAnswer
+from quorate.common.link import Link
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import HoldChoice, Plan
-from quorate.errors import NoAnswer
-from quorate.link import Link
+from quorate.etcd.database.wal import LogPosition
 from quorate.node.data.data_directory import DataDir
 from quorate.node.facts.probe import NodeState
-from quorate.restore.estimates import RestoreVolume, is_link_the_limit
-from quorate.restore.first_member import can_start_one_member, describe_advanced_logs, is_single_member_safe
-from quorate.runbooks.adopt import ClaimRecord, NodeTraces, find_adoption_point
-from quorate.runbooks.restore import build_restore_context
-from quorate.runbooks.restore_first_member import plan_first_member
+from quorate.restore.adopt import ClaimRecord, NodeTraces, find_adoption_point
+from quorate.restore.first_member import (
+    can_start_one_member,
+    describe_advanced_logs,
+    is_single_member_safe,
+    plan_first_member,
+)
+from quorate.restore.outage import RestoreVolume, is_link_the_limit
+from quorate.restore.runbook import build_restore_context
 from tests.support.data_directories import (
     DATA_DIR,
     DATA_DIR_WITH_WAL,

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
-from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.facts.needed_programs import StoredTool
 from tests.support.cluster_states import HEALTHY, node_with_etcd
 from tests.support.demo_cluster import inventory
 from tests.support.manifests import BACKUP_TIME

@@ -7,24 +7,26 @@ import pytest
 from pydantic import TypeAdapter
 
 from quorate.cluster.state import ClusterState
-from quorate.converge import RemainingActs, Wait
+from quorate.common.converge import RemainingActs, Wait
 from quorate.engine.plan import Plan
 from quorate.inventory.models import explain_unknown_layout
-from quorate.node.facts.node_pods import build_container_stop
 from quorate.node.facts.probe import NodeState, PathState, UnitState, parse_probe_output
 from quorate.node.facts.processes import NodeProcess, NodePrograms
-from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.node.facts.static_pods import build_container_stop, get_parked_path
 from quorate.node.programs.temporary_etcd import build_temporary_etcd
-from quorate.node.supervision.distribution_unit import DistributionUnit
-from quorate.node.supervision.k0s_unit import K0sUnit
+from quorate.node.supervision.distribution_unit import DistributionUnit, K0sUnit, Rke2Unit
 from quorate.node.supervision.process_kind import FROZEN_STATE
-from quorate.node.supervision.rke2_unit import Rke2Unit
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command
-from quorate.restore.leaving_members import MEMBER_OBJECT_PREFIX, list_leave_gates
+from quorate.restore.distributions import (
+    MEMBER_OBJECT_PREFIX,
+    UNTRIED_GATE,
+    add_untried_gate,
+    list_leave_gates,
+    list_tried_distributions,
+)
 from quorate.restore.node_plans import build_supervised_process
 from quorate.restore.replace_gates import ReplaceContext, build_replacement_etcd
-from quorate.restore.untried_distributions import UNTRIED_GATE, add_untried_gate, list_tried_distributions
 from tests.support import demo_plans
 from tests.support.edited_inventory import build_inventory
 from tests.support.rolling_states import refused, request, settings, url

@@ -5,27 +5,28 @@ from typing import Any
 
 import pytest
 
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.engine.approved_plan import Step
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
-from quorate.errors import NoAnswer, Refusal
-from quorate.etcd.compaction import choose_compaction
 from quorate.etcd.defragmentation import (
+    SAMPLES,
+    choose_compaction,
+    describe_largest_kinds,
     has_free_pages,
     is_defragmentation_worthwhile,
     is_use_near_quota,
     list_members_above,
     require_sound_versions,
+    sample_keys,
 )
 from quorate.etcd.key_differences import KeyRecord
-from quorate.etcd.leadership import choose_successor
 from quorate.etcd.members import EtcdStatus, KeyValue
-from quorate.etcd.readiness import MemberReading, find_unrest
+from quorate.etcd.membership import MemberReading, choose_successor, find_unrest
 from quorate.etcd.revision_clock import RevisionSample
-from quorate.etcd.space_usage import SAMPLES, describe_largest_kinds, sample_keys
-from quorate.runbooks.adopt import ClaimRecord, NodeTraces, find_adoption_point, list_finished_steps
-from quorate.runbooks.restore import CLAIM_STEP, RELEASE_STEP
+from quorate.restore.adopt import ClaimRecord, NodeTraces, find_adoption_point, list_finished_steps
+from quorate.restore.runbook import CLAIM_STEP, RELEASE_STEP
 from tests.support.demo_cluster import etcd_status
 from tests.support.demo_plans import plan
 

@@ -5,20 +5,16 @@ from dataclasses import replace
 
 import pytest
 
-from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.crypto.x509_renewal import X509Composer
+from activities.adapters.crypto.x509 import X509Composer, X509Reader
 from deploy.lab.pki import create_authority
 from quorate.backup.bundle import QUORATE_FILES
 from quorate.engine.plan import Plan
 from quorate.node.facts.certificates import Certificate
-from quorate.node.facts.file_users import FileUse, FileUser
-from quorate.node.tls.authority_files import add_authority, drop_authority, format_staged_key
-from quorate.node.tls.leaf_files import LeafCertificate, LeafPlace, NodeLeaves
-from quorate.node.tls.leaf_renewal import AuthorityKey
-from quorate.node.tls.other_etcd import OtherEtcd
-from quorate.rolling.authority_gates import AuthorityContext
+from quorate.node.facts.running_services import FileUse, FileUser
+from quorate.node.tls.leaf_files import LeafCertificate, LeafPlace, NodeLeaves, OtherEtcd
+from quorate.node.tls.leaf_renewal import AuthorityKey, add_authority, drop_authority, format_staged_key
 from quorate.rolling.certificate_gates import RotationContext
-from quorate.runbooks.rotate_authority import plan_authority
+from quorate.rolling.rotate_authority import AuthorityContext, plan_authority
 from tests.support.cluster_states import NO_ANSWER
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.rolling_states import (

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer, Refusal
 from quorate.node.facts.certificates import (
     DAY_S,
     YEAR_S,
@@ -21,7 +21,7 @@ from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tls.leaf_files import LeafCertificate, LeafPlace, NodeLeaves, list_leaf_places
 from quorate.node.tls.leaf_renewal import AuthorityKey, list_key_options
 from quorate.rolling.certificate_gates import RotationContext
-from quorate.runbooks.rotate_certificates import plan_rotation
+from quorate.rolling.rotate_certificates import plan_rotation
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.rolling_states import KUBERNETES, request, settings
 from tests.support.state_changes import change_state

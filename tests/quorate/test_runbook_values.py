@@ -8,16 +8,16 @@ import pytest
 
 from quorate.engine.options import Options, get_options_type
 from quorate.engine.procedure import Procedure, load_procedure
-from quorate.runbook_table import RUNBOOK_BY_NAME, find_runbook, get_runbook, list_runbooks
+from quorate.runbooks.table import RUNBOOK_BY_NAME, find_runbook, get_runbook, list_runbooks
 from tests.support.repository import ROOT
 
 # The keys of steps, the ids of ways to recover and some keys of YAML are spelled like runbooks.
 OTHER_SUBJECT = re.compile(r"\b(id|key|step|way|section|default_source|subresource)\b")
 FILES_WITH_NAMES = {
     "quorate/inventory/distributions.py": "the commands that the distributions have for the same work",
-    "quorate/scenario/fields.py": "the grammar of scenarios, in which people write the names",
+    "quorate/drill/scenario.py": "the grammar of scenarios, in which people write the names",
     "worker/cli/views/help_examples.py": "the help of the commands",
-    "worker/console/charts/timeline.py": "the kinds of events",
+    "worker/console/charts.py": "the kinds of events",
     "worker/service/console/named_commands.py": "the command `report verify`",
 }
 
@@ -88,4 +88,4 @@ def test_no_condition_or_list_outside_the_table_has_the_name_of_a_runbook() -> N
         for path in (ROOT / package).rglob("*.py")
         if has_name.search(text := path.read_text()) and any(map(is_name_test, ast.walk(ast.parse(text))))
     }
-    assert found == FILES_WITH_NAMES.keys(), "ask an ability of the row in quorate/runbook_table.py"
+    assert found == FILES_WITH_NAMES.keys(), "ask an ability of the row in quorate/runbooks/table.py"

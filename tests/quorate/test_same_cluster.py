@@ -2,11 +2,10 @@
 
 import pytest
 
+from quorate.common.errors import Refusal
 from quorate.drill.authorization import build_drill_request
-from quorate.errors import Refusal
 from quorate.inventory.parser import parse_files, parse_inventory
-from quorate.inventory.people import Approval
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import Approval, FaultKind
 from quorate.inventory.same_cluster import describe_shared_ids, group_same_clusters, merge_approvals
 from tests.support.demo_cluster import INVENTORY
 from worker.scenarios import find_scenario

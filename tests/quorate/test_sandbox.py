@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import Wait
-from quorate.errors import BadInput, CommandFailed, Refusal
-from quorate.etcd.members import HashKV
-from quorate.inventory.parser import parse_inventory
-from quorate.node.facts.probe import NodeState, PathState, UnitState
-from quorate.remote.command import format_root_ssh
-from quorate.sandbox.etcd_server import (
+from quorate.common.converge import Wait
+from quorate.common.errors import BadInput, CommandFailed, Refusal
+from quorate.drill.sandbox.etcd_server import (
     build_sandbox_node,
     check_etcd_version,
     compare_hash,
     parse_hash_answer,
 )
+from quorate.etcd.members import HashKV
+from quorate.inventory.parser import parse_inventory
+from quorate.node.facts.probe import NodeState, PathState, UnitState
+from quorate.remote.command import format_root_ssh
 from tests.support.demo_cluster import INVENTORY, SSH
 from tests.support.sandbox_trial import TRIAL
 

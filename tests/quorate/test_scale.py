@@ -5,25 +5,23 @@ from functools import partial
 
 import pytest
 
-from quorate.engine.approved_plan import assign_step
+from quorate.common.errors import BadInput, Refusal
+from quorate.engine.approved_plan import StepDetail, assign_step
 from quorate.engine.operation_records import encode_plan, get_type_adapter
 from quorate.engine.options import MemberOptions
 from quorate.engine.plan import Plan
-from quorate.engine.step_detail import StepDetail
-from quorate.errors import BadInput, Refusal
 from quorate.inventory.machines import Member
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.speed_test import RoundTrips
 from quorate.node.tls.leaf_files import NodeLeaves
 from quorate.ports import KubeNode
-from quorate.rolling.address_gates import AddressContext, merge_listeners
 from quorate.rolling.api_servers import ApiProcess, choose_servers
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
-from quorate.runbooks.migrate import plan_migrate
-from quorate.runbooks.rolling_plan import RESTART_STEP, describe_gaps
-from quorate.runbooks.scale import plan_scale
-from quorate.runbooks.update_member import plan_update
+from quorate.rolling.migrate import plan_migrate
+from quorate.rolling.rolling_plan import RESTART_STEP, describe_gaps
+from quorate.rolling.scale import plan_scale
+from quorate.rolling.update_member import AddressContext, merge_listeners, plan_update
 from tests.support.cluster_states import NO_ANSWER
 from tests.support.kubeadm_states import build_kubeadm_case
 from tests.support.rolling_states import (

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.schedule.due_runs import SCHEDULE_CHANGE_S, compute_schedule_offset_s, find_bridging_run
+from quorate.admission.scheduled_runs import SCHEDULE_CHANGE_S, compute_schedule_offset_s, find_bridging_run
 
 NOW = 1_800_000_000.0
 

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.distributions.server_settings import (
+from quorate.node.distributions.server_settings import (
     ARGUMENTS_SOURCE,
     ENVIRONMENT_SOURCE,
     add_config_files,
     parse_unit_settings,
 )
-from quorate.distributions.server_token import parse_token_password
+from quorate.node.distributions.server_state import parse_token_password
 from tests.support.k3s_data import LocalServer
 
 CA_HASH = "ab" * 32

@@ -9,19 +9,22 @@ from pathlib import Path
 import pytest
 import yaml
 
+from quorate.common.errors import BadInput, Refusal
 from quorate.engine.options import FlagOptions
-from quorate.errors import BadInput, Refusal
-from quorate.etcd.space_usage import choose_larger_quota
+from quorate.etcd.defragmentation import choose_larger_quota
 from quorate.etcd.tunable_flags import parse_assignments
-from quorate.kubernetes.kubeadm_fields import RunningImages, correct_etcd_arguments
-from quorate.kubernetes.kubeadm_record import read_etcd_arguments, set_etcd_arguments
+from quorate.kubernetes.kubeadm import RunningImages, correct_etcd_arguments, read_etcd_arguments, set_etcd_arguments
 from quorate.node.facts.file_listing import parse_file_listing
 from quorate.node.facts.probe import UnitState
-from quorate.node.flags.flag_edit import build_newer_file_query, plan_changes
-from quorate.node.flags.installers import find_installer
-from quorate.node.flags.k3s_arguments import build_added_path_query, build_config_listing, find_config_path
-from quorate.rolling.flags_context import FlagsContext
-from quorate.runbooks.set_flags import plan_set_flags
+from quorate.node.flags.flag_edit import (
+    build_added_path_query,
+    build_config_listing,
+    build_newer_file_query,
+    find_config_path,
+    find_installer,
+    plan_changes,
+)
+from quorate.rolling.set_flags import FlagsContext, plan_set_flags
 from tests.support.demo_cluster import LIVE
 from tests.support.rolling_states import (
     etcd_node,

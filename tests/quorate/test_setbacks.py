@@ -18,23 +18,23 @@ from quorate.backup.marks import UNMARKED, MarkKind
 from quorate.backup.retention import RetentionContext, decide_retention
 from quorate.cluster.records import ClusterRecords
 from quorate.cluster.state import Lineage
+from quorate.common.converge import Receipt
+from quorate.common.errors import NoAnswer, Unreachable
 from quorate.continuous.follower_state import ChainEnd, FollowerState
-from quorate.converge import Receipt
-from quorate.database.wal import LogPosition
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import advise_restore_despite_claim
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import encode_result
 from quorate.engine.step_results import KeyListing
-from quorate.errors import NoAnswer, Unreachable
 from quorate.etcd.data_loss import LossAccount
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.backup_policy import Retention
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.restore.outage import close_loss_account
-from quorate.runbook import Outcome
+from quorate.runbooks.row import Outcome
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup_steps import BackupRun
 from tests.support.cluster_states import HEALTHY, node_with_etcd
@@ -43,7 +43,7 @@ from tests.support.demo_cluster import LIVE, inventory
 from tests.support.demo_plans import plan
 from tests.support.manifests import BACKUP_TIME, manifest, prod_manifest, store_with
 from tests.support.state_changes import build_state, change_state
-from worker.daemon.monitoring.setback_watch import SetbackWatch
+from worker.daemon.monitoring.backup_watches import SetbackWatch
 
 CHAIN = f"000001-20270115T080000Z-{CLUSTER}"
 BUMPED = 10**9

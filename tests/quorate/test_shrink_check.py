@@ -15,13 +15,13 @@ from quorate.backup.catalogue import (
     load_manifests,
 )
 from quorate.backup.request import build_backup_request
+from quorate.backup_runbooks.backup_checks import BackupBaseline, find_backup_baseline, list_shrink_suspicions
+from quorate.common.errors import BadInput
 from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import encode_result, load_lineages
 from quorate.engine.record_layout import get_record_directory
-from quorate.errors import BadInput
 from quorate.ports import ObjectStore
-from quorate.runbook import Outcome
-from quorate.runbooks.backup_shrink_check import BackupBaseline, find_backup_baseline, list_shrink_suspicions
+from quorate.runbooks.row import Outcome
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun, filled_cluster

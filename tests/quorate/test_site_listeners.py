@@ -4,19 +4,18 @@ import time
 
 import pytest
 
-from activities.adapters.crypto.x509 import X509Reader
-from activities.adapters.crypto.x509_issue import X509Issuer
-from quorate.drill.site_listeners import SiteListeners, require_known_certificate, select_tls_files
-from quorate.engine.site_move import SiteMachine
-from quorate.errors import Refusal
+from activities.adapters.crypto.x509 import X509Issuer, X509Reader
+from quorate.common.errors import Refusal
+from quorate.drill.sandbox.etcd_server import SandboxTrial
+from quorate.drill.site_proof import SiteListeners, require_known_certificate, select_tls_files
+from quorate.engine.approved_plan import SiteMachine
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.node.tar_archive import PackedFile
-from quorate.sandbox.etcd_server import SandboxTrial
-from quorate.site.bundle_contents import BundledNode
-from quorate.site.certificates import Authorities
-from quorate.site.credentials import make_credentials
-from quorate.site.node_files import SiteFiles
+from quorate.restore.site.bundle_contents import BundledNode
+from quorate.restore.site.certificates import Authorities
+from quorate.restore.site.credentials import make_credentials
+from quorate.restore.site.node_files import SiteFiles
 from tests.support.lost_site import AUTHORITY, NEW, build_entry
 
 MACHINE = SiteMachine("x", "10.9.0.1", ("https://10.9.0.1:2380",), ("https://10.9.0.1:2379",), "x", "a")

@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from quorate.database.snapshot_check import PIECE_BYTES, SnapshotCheck, SnapshotProperties, join_blobs
-from quorate.errors import Corrupt
+from quorate.common.errors import Corrupt
+from quorate.etcd.database.snapshot_check import PIECE_BYTES, SnapshotCheck, SnapshotProperties, join_blobs
 from tests.fakes.database import PAGE, database, key, of_revisions, snapshot
 
 

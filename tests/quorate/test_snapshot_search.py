@@ -6,13 +6,19 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from quorate.backup.snapshot_file import FileLocation, FoundSnapshot
-from quorate.backup.snapshot_search import LIST_FILES, RANCHER_CONFIGS, SEARCH, USUAL_PLACES, parse_found_snapshots
-from quorate.cluster.answers import NOT_ASKED
-from quorate.cluster.state import OutageDetails
-from quorate.database.sample_snapshot import build_sample_snapshot
-from quorate.diagnosis.snapshot_files import OWN_FILE_OPTION, offer_snapshot_files
-from quorate.errors import NoAnswer
+from quorate.backup.snapshot_file import (
+    LIST_FILES,
+    RANCHER_CONFIGS,
+    SEARCH,
+    USUAL_PLACES,
+    FileLocation,
+    FoundSnapshot,
+    parse_found_snapshots,
+)
+from quorate.cluster.state import NOT_ASKED, OutageDetails
+from quorate.common.errors import NoAnswer
+from quorate.diagnosis.recovery_sources import OWN_FILE_OPTION, offer_snapshot_files
+from quorate.etcd.database.tree_writer import build_sample_snapshot
 from tests.support.demo_cluster import inventory
 from tests.support.stopped_clusters import CLUSTER_DOWN
 from tests.support.surveyed_cluster import SurveyedCluster

@@ -7,12 +7,19 @@ from math import inf
 
 import pytest
 
+from quorate.common.errors import BadInput
 from quorate.engine.gates import list_gates
-from quorate.errors import BadInput
 from quorate.etcd.latencies import subtract_buckets
 from quorate.node.speed_test import DiskSpeed, RoundTrips, build_network_test, parse_disk_test, parse_network_test
-from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, add_machines, judge_load
-from quorate.rolling.speed_limits import judge_disk, judge_round_trips, read_timing
+from quorate.rolling.preflight import (
+    PREFLIGHT_GATES,
+    PreflightPlan,
+    add_machines,
+    judge_disk,
+    judge_load,
+    judge_round_trips,
+    read_timing,
+)
 from tests.support.demo_cluster import LIVE
 from tests.support.rolling_states import etcd_node, observe, settings
 

@@ -8,9 +8,9 @@ import pytest
 
 from quorate.admission.requests import admit_request
 from quorate.backup.recovery_kit import list_kit_files
+from quorate.common.errors import BadInput
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import MembershipOptions
-from quorate.errors import BadInput
 from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster, Inventory
 from quorate.inventory.same_cluster import group_same_clusters
@@ -23,7 +23,7 @@ from quorate.remote.ssh_destination import (
     build_ssh_settings,
 )
 from quorate.rolling.membership_gates import MembershipContext
-from quorate.runbooks.scale import plan_scale
+from quorate.rolling.scale import plan_scale
 from tests.support.edited_inventory import build_inventory
 from tests.support.rolling_states import entry, observe
 

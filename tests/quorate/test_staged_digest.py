@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.etcd.consistency_checks import find_content_mismatch, is_checksum
-from quorate.node.data.staged_digest import build_digest_command, list_undecided_nodes
+from quorate.node.data.data_directory import build_digest_command, list_undecided_nodes
 
 STATUS = '{"hash":1,"revision":41,"totalKey":20}'
 

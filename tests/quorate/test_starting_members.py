@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
-from quorate.database.wal import LogPosition
+from quorate.common.errors import NoAnswer, TlsRefused
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.rules import collect_findings
 from quorate.diagnosis.startup import describe_awaited, may_soon_serve
-from quorate.errors import NoAnswer, TlsRefused
+from quorate.etcd.database.wal import LogPosition
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit

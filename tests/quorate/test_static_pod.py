@@ -7,15 +7,14 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.cluster.supervision import explain_unsupervised
-from quorate.converge import Wait
-from quorate.errors import Refusal
-from quorate.node.facts import static_pod_state
-from quorate.node.facts.node_pods import PODS_SCRIPT, build_container_stop, parse_node_pods
+from quorate.cluster.control_plane import explain_unsupervised
+from quorate.common.converge import Wait
+from quorate.common.errors import Refusal
+from quorate.node.facts import static_pods
 from quorate.node.facts.probe import NodeState, PathState, Probe, UnitState, parse_probe_output
+from quorate.node.facts.static_pods import PODS_SCRIPT, build_container_stop, parse_node_pods
 from quorate.node.probe_script import build_probe_script
-from quorate.node.supervision.port_waits import build_accept_wait
-from quorate.node.supervision.static_pod import PORT_WAIT_S, StaticPod
+from quorate.node.supervision.static_pod import PORT_WAIT_S, StaticPod, build_accept_wait
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import SystemdUnit
 from tests.support.node_pods import ListedPod, format_pods
@@ -289,4 +288,4 @@ def test_etcd_that_runs_in_no_known_pod_is_refused(flag: str, is_refused: bool) 
 
 
 def test_fenced_manifest_is_beside_kubelet_directory() -> None:
-    assert static_pod_state.get_parked_path(ETCD.manifest) == PARKED
+    assert static_pods.get_parked_path(ETCD.manifest) == PARKED

@@ -1,14 +1,12 @@
 """Titles of steps are reworded for people, while the plan keeps its own."""
 
 import ast
-from pathlib import Path
 
 import pytest
 
+from quorate.common.released_strings import PRINTED_TITLES, reword_step_title
 from quorate.engine.approved_plan import Step
-from quorate.text.released_strings import PRINTED_TITLES, reword_step_title
-
-ROOT = Path(__file__).parents[2]
+from tests.support.repository import ROOT
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from quorate.errors import Corrupt
+from quorate.common.errors import Corrupt
 from quorate.etcd.members import ListedMember
 from quorate.etcd.members_in_database import read_stored_members
 from tests.fakes.database import database

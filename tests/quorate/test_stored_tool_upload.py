@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 import zstandard
 
+from quorate.common.errors import Corrupt, Refusal
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import Corrupt, Refusal
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.programs.restore_tool import UploadedTool
-from quorate.runbooks.restore import EQUIP_STEP, RESTORE_STEPS, UNEQUIP_STEP
+from quorate.restore.runbook import EQUIP_STEP, RESTORE_STEPS, UNEQUIP_STEP
 from tests.support.backup_with_tool import TOOL_PATH, BackupWithTool, find_tool_manifest
 from tests.support.demo_cluster import inventory
 from tests.support.demo_plans import ETCD_IMAGE, STORED_TOOL, TOOL_PROGRAM, plan, plan_with_stored_tool

@@ -2,7 +2,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.converge import Wait
+from quorate.common.converge import Wait
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.supervised_processes import NodeServices
 from quorate.node.supervision.systemd import SystemdUnit, build_stop_command

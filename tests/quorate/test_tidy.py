@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from temporalio.testing import WorkflowEnvironment
 
-from quorate.errors import Busy, Refusal
+from quorate.common.errors import Busy, Refusal
 from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.leftovers import (
     Leftover,
@@ -19,8 +19,8 @@ from quorate.node.leftovers import (
     parse_leftover_name,
     parse_leftovers,
 )
-from quorate.runbook_table import get_exit_code
-from quorate.runbooks import tidy
+from quorate.restore import tidy
+from quorate.runbooks.table import get_exit_code
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest
 from tests.support.operations_on_fakes import OperationsOnFakes

@@ -4,8 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.backup_runbooks.backup_checks import explain_failed_reads
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.quorum import get_quorum_state
@@ -13,12 +15,10 @@ from quorate.diagnosis.recovery_options import find_recovery_options
 from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.options import MemberOptions
-from quorate.errors import NoAnswer
 from quorate.restore import replace_gates
 from quorate.restore.gates import check_members_readable
-from quorate.rolling import address_gates, certificate_gates, membership_gates, rolling_gates
-from quorate.runbooks.backup_quorum_check import explain_failed_reads
-from quorate.runbooks.maintain import plan_maintain
+from quorate.rolling import certificate_gates, membership_gates, rolling_gates, update_member
+from quorate.rolling.maintain import plan_maintain
 from tests.support.cluster_states import NO_ANSWER
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import etcd_node, observe, request, settings
@@ -145,7 +145,7 @@ def test_backup_calls_the_quorum_lost_only_with_evidence(seen: ClusterState, slo
     [
         (rolling_gates.check_voters_up, rolling_gates.RollingContext),
         (membership_gates.check_voters_up, membership_gates.MembershipContext),
-        (address_gates.check_others_up, address_gates.AddressContext),
+        (update_member.check_others_up, update_member.AddressContext),
     ],
 )
 @pytest.mark.parametrize(

@@ -5,11 +5,11 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
+from quorate.common.errors import BadInput
+from quorate.common.operation_ids import format_operation_id
+from quorate.common.times import format_utc_time, format_zoned_time, parse_past_time
 from quorate.continuous.moment_choice import MomentChoice, parse_moment_choice
-from quorate.errors import BadInput
-from quorate.operation_ids import format_operation_id
-from quorate.text.times import format_utc_time, format_zoned_time, parse_past_time
-from worker.service.backups.snapshot_import import parse_snapshot_time
+from worker.service.backup.snapshot_import import parse_snapshot_time
 
 BERLIN = ZoneInfo("Europe/Berlin")
 NOW = datetime(2026, 11, 21, 14, 0, tzinfo=UTC).timestamp()

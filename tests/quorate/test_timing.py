@@ -1,10 +1,10 @@
 import pytest
 
-from quorate.converge import ActRun, Receipt
+from quorate.common.converge import ActRun, Receipt
 from quorate.engine.step_results import Delivery, EtcdVerification, KeyListing
 from quorate.etcd.data_loss import LossAccount
-from quorate.node.facts.node_pods import build_container_stop
 from quorate.node.facts.probe import NodeState
+from quorate.node.facts.static_pods import build_container_stop
 from quorate.node.supervision.systemd import SystemdUnit, build_stop_command
 from quorate.restore.outage import measure_restore
 

@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.data_source import MemberHoldings
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from quorate.node.data.free_space import MIB, RESERVE_BYTES
 from quorate.node.facts.probe import NodeState
 from quorate.node.programs.restore_tool import PROGRAM_BYTES
-from quorate.restore.disk_space import list_extra_space, list_tool_space
+from quorate.restore.environment_gates import list_extra_space, list_tool_space
 from quorate.restore.gates import list_restore_gates
-from quorate.runbooks.restore import build_survey_probe
+from quorate.restore.runbook import build_survey_probe
 from tests.support.demo_cluster import LIVE, inventory
 from tests.support.demo_plans import STORED_TOOL
 from tests.support.etcd_image import ETCD_SETTINGS

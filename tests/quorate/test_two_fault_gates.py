@@ -6,14 +6,14 @@ from datetime import timedelta
 import pytest
 
 from quorate.cluster.history import find_impostor_evidence
+from quorate.common.errors import NoAnswer
 from quorate.continuous.follower_state import ChainEnd, FollowerState, LogHead
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.gates import list_gates
-from quorate.errors import NoAnswer
 from quorate.etcd.members import ListedMember
+from quorate.restore.freeze import FREEZE_GATES
 from quorate.restore.gates import RestoreCase, check_quorum_lost
 from quorate.rolling.membership_context import add_leaving_members
-from quorate.runbooks.freeze import FREEZE_GATES
 from tests.support.fault_pairs.faults import change_data, strike_world
 from tests.support.fault_pairs.world import BACKUP_REVISION, REVISION, build_world
 from tests.support.rolling_states import settings, url

@@ -9,14 +9,13 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.kubernetes.kinds import KubeObject, ObjectKind, ObjectSelector
-from quorate.kubernetes.namespace_contents import NamespaceContents
+from quorate.kubernetes.manifest_cleanup import CREATING_MANAGER
 from quorate.kubernetes.recreation import Recreation, plan_recreation
-from quorate.kubernetes.written_fields import CREATING_MANAGER
-from quorate.runbooks.undelete import describe_losses, plan_undelete
+from quorate.kubernetes.skipped_objects import NamespaceContents
 from quorate.undelete.comparison import compare_objects, index_objects, name_object
-from quorate.undelete.rejections import ADDRESS_TAKEN, describe_rejection
-from quorate.undelete.rights import list_granted_rights
-from quorate.undelete.targets import has_targets, was_terminating
+from quorate.undelete.obstacles import ADDRESS_TAKEN, describe_rejection, list_granted_rights
+from quorate.undelete.runbook import describe_losses, plan_undelete
+from quorate.undelete.selection import has_targets, was_terminating
 from tests.support.edited_inventory import KIM, build_inventory
 from tests.support.manifests import manifest
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.common.errors import BadInput
 from quorate.continuous.object_keys import ObjectKey
 from quorate.engine.undeletion import FormerState, UndeleteChoice, VolumeBinding
-from quorate.errors import BadInput
 from quorate.kubernetes.object_content import build_replacement, compare_content
 from quorate.undelete.comparison import compare_objects, index_objects, name_object
 from quorate.undelete.differences import StateComparison, advise_mending

@@ -8,12 +8,10 @@ from quorate.engine.options import MemberOptions
 from quorate.etcd.members import ListedMember
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.diagnostics import NodeDiagnostics
-from quorate.node.tls.leaf_files import PEER_CLIENT, LeafCertificate, LeafPlace, NodeLeaves
+from quorate.node.tls.leaf_files import PEER_CLIENT, LeafCertificate, LeafPlace, NodeLeaves, OtherEtcd
 from quorate.node.tls.leaf_renewal import AuthorityKey
-from quorate.node.tls.other_etcd import OtherEtcd
-from quorate.rolling.address_gates import AddressContext, check_addresses, check_probes
 from quorate.rolling.certificate_gates import RotationContext
-from quorate.runbooks.update_member import plan_update
+from quorate.rolling.update_member import AddressContext, check_addresses, check_probes, plan_update
 from tests.support.demo_cluster import LIVE
 from tests.support.rolling_states import entry, etcd_node, observe, request, row, settings, url
 

@@ -6,18 +6,23 @@ from typing import Any
 import pytest
 import yaml
 
-from quorate.comparison.observations import Kind
+from quorate.cluster.comparison.observations import Kind
+from quorate.common.errors import NoAnswer, Refusal
 from quorate.engine.options import UpgradeOptions, UpgradeTarget
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer, Refusal
 from quorate.node.facts.probe import UnitState
 from quorate.node.facts.processes import PodManifest
 from quorate.node.programs.etcd_release import ReleaseProgram
-from quorate.node.tls.other_etcd import OtherEtcd
-from quorate.rolling.shared_program import ProgramUser, SharedProgram
-from quorate.rolling.upgrade_context import UpgradeContext
-from quorate.rolling.upgrade_gates import check_image_name, check_kubeadm_flags, check_programs
-from quorate.runbooks.upgrade import list_followups, list_v2_steps, plan_upgrade
+from quorate.node.tls.leaf_files import OtherEtcd
+from quorate.rolling.upgrade import list_followups, list_v2_steps, plan_upgrade
+from quorate.rolling.upgrade_gates import (
+    ProgramUser,
+    SharedProgram,
+    UpgradeContext,
+    check_image_name,
+    check_kubeadm_flags,
+    check_programs,
+)
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.rolling_states import (
     ETCD_UNIT,
@@ -31,7 +36,7 @@ from tests.support.rolling_states import (
     step_keys,
     url,
 )
-from worker.service.doctor.kubernetes import judge_etcd_pin
+from worker.service.doctor.credentials import judge_etcd_pin
 
 PROGRAM, EVENTS, MANIFEST = "/usr/local/bin/etcd", "etcd-events.service", "/etc/kubernetes/manifests/etcd.yaml"
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.engine.first_member import FirstMember
-from quorate.restore.virtual_address import build_address_input, build_address_query, parse_virtual_address
+from quorate.engine.approved_plan import FirstMember
+from quorate.restore.join_recovery import build_address_input, build_address_query, parse_virtual_address
 from tests.support.demo_plans import API_SERVER, node_plan, plan
 
 NODE = replace(node_plan("b"), peer_urls=("https://b.example:2380",))

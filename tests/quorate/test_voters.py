@@ -6,7 +6,7 @@ from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_findings
 from quorate.etcd.members import ListedMember
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
-from quorate.runbooks.scale import plan_scale
+from quorate.rolling.scale import plan_scale
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import observe, refused, request, row, settings, step_keys
 

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from quorate.database.wal import LogPosition, build_log_ends_command, read_log_ends, read_log_position
-from quorate.restore.client_writes import count_client_writes
+from quorate.etcd.database.wal import LogPosition, build_log_ends_command, read_log_ends, read_log_position
+from quorate.restore.undo import count_client_writes
 
 
 def varint(value: int) -> bytes:

@@ -5,20 +5,26 @@ from dataclasses import replace
 import pytest
 from pydantic import TypeAdapter
 
-from quorate.cluster.revision_loss import account_backup_loss, account_member_loss, account_moment_loss
+from quorate.cluster.revision_loss import (
+    VALID_S,
+    account_backup_loss,
+    account_member_loss,
+    account_moment_loss,
+    find_write_stop,
+    is_stop_current,
+)
 from quorate.cluster.state import BackupListing, LastWrites, Lineage, OutageDetails, WriteStop
-from quorate.cluster.write_stop import VALID_S, find_write_stop, is_stop_current
+from quorate.common.errors import NoAnswer
 from quorate.continuous.follower_state import FollowerState
 from quorate.continuous.log_records import get_chain_cluster_id
-from quorate.database.wal import LogPosition
-from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossAccount
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
-from quorate.runbooks.restore import describe_losses
+from quorate.restore.runbook import describe_losses
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.manifests import manifest
 from tests.support.moment_on_fakes import MOMENT
-from worker.state.cluster_notes import ClusterNotes
+from worker.state.daemon_notes import ClusterNotes
 
 BACKUP = manifest()
 TAKEN_AT = BACKUP.created_at.timestamp()

@@ -6,8 +6,8 @@ import pytest
 import yaml
 
 from activities.user_files import FILE_BYTES_MAX
-from quorate.errors import BadInput
-from quorate.text.yaml_reader import DEPTH_MAX, YamlError, read_yaml
+from quorate.common.errors import BadInput
+from quorate.common.yaml_reader import DEPTH_MAX, YamlError, read_yaml
 from worker.inventory_file import load_settings
 from worker.scenarios import read_scenario
 

@@ -13,8 +13,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from quorate.engine.plan import HoldChoice
 from quorate.node.leftovers import list_live_paths, parse_leftover_name
-from quorate.runbook import Outcome
-from quorate.runbooks.adopt import (
+from quorate.restore.adopt import (
     PLAN_FILE,
     AdoptedOperation,
     NodeTraces,
@@ -22,6 +21,7 @@ from quorate.runbooks.adopt import (
     parse_claim,
     require_same_text,
 )
+from quorate.runbooks.row import Outcome
 from tests.factory import LIVE
 from tests.fences import Fences
 from tests.support.recorded_plans import find_plan

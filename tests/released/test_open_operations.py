@@ -14,21 +14,21 @@ from temporalio import activity
 from temporalio.common import RawValue
 from temporalio.testing import WorkflowEnvironment
 
-from activities.engine.decisions import DecisionActivities
+from activities.engine.approvals import DecisionActivities
 from activities.engine.registration import collect_activities
-from activities.streams.compression import decompress_zstd
+from activities.streams.codecs import decompress_zstd
 from activities.undelete.admission_fence import find_fence_revision, remove_fence_records
-from quorate.converge import Receipt
+from quorate.common.converge import Receipt
+from quorate.common.errors import NotApproved
+from quorate.common.ssh_signatures import format_fingerprint, parse_signature
 from quorate.engine.approval import APPROVAL_NAMESPACE, check_passkey_origin
 from quorate.engine.operation import Hold, HoldResolution, OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.undeletion import UndeletedObjects
-from quorate.errors import NotApproved
-from quorate.runbook import Lock
-from quorate.runbooks.adopt import PLAN_FILE, TAKEN_FILE, NodeTraces, find_adoption_point, parse_claim
-from quorate.runbooks.undelete import COMPARE_STEP, CREATE_STEP, UndeleteStepInput, encode_undeleted_objects
-from quorate.ssh_signatures import format_fingerprint, parse_signature
+from quorate.restore.adopt import PLAN_FILE, TAKEN_FILE, NodeTraces, find_adoption_point, parse_claim
+from quorate.runbooks.row import Lock
+from quorate.undelete.runbook import COMPARE_STEP, CREATE_STEP, UndeleteStepInput, encode_undeleted_objects
 from tests.support.etcd_processes import run_restored_etcd
 from tests.support.in_process_cli import Capture
 from tests.support.passkeys import read_auditor_commands, run_shell

@@ -13,7 +13,7 @@ from quorate.backup.catalogue import load_backup_index, load_manifests
 from quorate.backup.signers import read_signer
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
-from quorate.runbooks.adopt import PLAN_FILE
+from quorate.restore.adopt import PLAN_FILE
 from tests.support.compatibility import missing_fields
 from tests.support.released import HOMES, SAMPLES, VERSIONS, mark_middle_versions, sample, unpack_home
 from tests.worker.test_cli import Capture

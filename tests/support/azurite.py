@@ -19,7 +19,7 @@ from deploy.lab.pki import create_authority
 from deploy.lab.process import last_line, poll_until
 from quorate.inventory.stores import Azure
 from tests.support.npm import install_npm_packages
-from worker.runtime.azure_extra import load_azure_stores
+from worker.runtime.store_wiring import load_azure_stores
 from worker.runtime.temporal_server import find_free_port
 
 if TYPE_CHECKING:

@@ -13,6 +13,7 @@ from activities.backup.snapshot_upload import SnapshotActivities
 from activities.engine.services import Services
 from quorate.backup.catalogue import Manifest, load_manifests
 from quorate.backup.request import BackupRequest
+from quorate.backup_runbooks.backup import BackupResult, BackupStepInput
 from quorate.engine.operation_records import RecordFile
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.backup_policy import Lock
@@ -20,7 +21,6 @@ from quorate.inventory.stores import Store
 from quorate.node.facts.probe import Probe
 from quorate.ports import DiskStatsReader, EtcdClients
 from quorate.ports import ObjectStore as StorePort
-from quorate.runbooks.backup import BackupResult, BackupStepInput
 from tests.fakes.etcd import NAMES, FakeCluster, member_status
 from tests.fakes.machine import FakeHosts, Machine, Unit
 from tests.fakes.store import MemoryStore, MemoryStores

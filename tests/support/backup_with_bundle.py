@@ -14,15 +14,14 @@ from pyrage import decrypt, x25519
 from temporalio.client import Client, WorkflowHandle
 
 from activities.backup.bundle_upload import BundleActivities
-from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
+from activities.engine.interceptors import ErrorInterceptor, HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from deploy.lab.pki import create_authority
 from quorate.backup.catalogue import Manifest
 from quorate.backup.request import BundleRequest
-from quorate.converge import ActRun
+from quorate.backup_runbooks.backup import BackupResult, BackupStepInput
+from quorate.common.converge import ActRun
 from quorate.node.facts.probe import Probe
-from quorate.runbooks.backup import BackupResult, BackupStepInput
 from tests.fakes.machine import Machine, Unit
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import BackupRun, filled_cluster, seal_record

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, replace
 
+from quorate.backup.programs import ToolManifest, find_stored_tool
 from quorate.backup.request import BackupRequest
-from quorate.backup.restore_tools import ToolManifest, find_stored_tool
 from quorate.node.facts.probe import Probe
 from tests.support.backup_steps import BackupRun
 

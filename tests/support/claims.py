@@ -14,7 +14,7 @@ from quorate.engine.plan import Plan
 from quorate.node.data.data_directory import DataDir
 from quorate.remote.command import Command, Ticket
 from quorate.remote.guard import build_guarded_command
-from quorate.runbooks.adopt import format_undo_verb, list_step_files
+from quorate.restore.adopt import format_undo_verb, list_step_files
 from tests.support.demo_cluster import LIVE
 from tests.support.endings import prepare
 from tests.support.operations_on_fakes import OperationsOnFakes

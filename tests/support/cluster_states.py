@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest

@@ -15,16 +15,15 @@ from urllib.parse import urlencode, urlsplit
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from quorate.common.ssh_signatures import PASSKEY_TYPE, format_fingerprint, pack_string
 from quorate.inventory.console_settings import Console, ConsolePerson
-from quorate.ssh_signatures import PASSKEY_TYPE, format_fingerprint, pack_string
 from tests.support.sample_fleet import SettableFleetSource, build_fleet_inventory
-from worker.console.request import ConsoleBackend
+from worker.console.request import ConsoleBackend, format_cookie_name
 from worker.console.server import serve_console
-from worker.console.sessions import format_cookie_name
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
-from worker.service.health.fleet import Fleet
+from worker.service.diagnosis.fleet import Fleet
 from worker.state.console_logins import LoginGrant
 
 

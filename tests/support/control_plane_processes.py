@@ -14,7 +14,7 @@ from typing import Any
 from deploy.lab.binaries import CONTROL_PLANE, make_recipe
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
-from quorate.sandbox.api_server import ApiAnswer
+from quorate.drill.sandbox.api_server import ApiAnswer
 from tests.support.etcd_processes import run_etcd
 from worker.runtime.temporal_server import find_free_port
 

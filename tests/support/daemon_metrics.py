@@ -16,10 +16,10 @@ from activities.adapters.stores.directory_store import DirectoryStore
 from activities.cluster.queries import try_asking
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
-from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import SNAPSHOT_FILE, Manifest, format_snapshot_directory, get_snapshot_id, join_key
+from quorate.common.audit import GENESIS_HASH, canonical_json, chain_record
+from quorate.common.errors import QuorateError, Unreachable
 from quorate.continuous.follower_state import FollowerState
-from quorate.errors import QuorateError, Unreachable
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.monitoring.metrics import sample_active_operations

@@ -15,10 +15,9 @@ from temporalio.service import RPCError
 from activities.attempt import report_progress
 from activities.backup.backup_removal import PruneActivities
 from activities.backup.backup_verification import VerifyActivities
-from activities.backup.preflight import BEAT_S, PreflightActivities
+from activities.backup.scheduled_run import BEAT_S, PreflightActivities
 from activities.drill.sandbox_restore import SandboxActivities
-from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
+from activities.engine.interceptors import ErrorInterceptor, HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from quorate.inventory.parser import parse_inventory
 from tests.support.backup_steps import BackupRun, seal_record

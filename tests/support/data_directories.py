@@ -3,7 +3,7 @@
 import hashlib
 from dataclasses import replace
 
-from quorate.converge import Decide, converge
+from quorate.common.converge import Decide, converge
 from quorate.node.data.data_directory import DataDir, RestoreCommand
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState, PathState

@@ -11,14 +11,14 @@ from quorate.engine.plan import Plan
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.stores import Store
 from quorate.node.facts.file_listing import TextSearch
-from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.firewall.block_removed import BlockedAddresses
 from quorate.node.firewall.client_firewall import ClientFirewall
 from quorate.node.join.member_join import JoiningEtcd
 from quorate.node.programs.temporary_etcd import TemporaryEtcd
 from quorate.node.supervision.systemd import SystemdUnit
-from quorate.runbooks import replace_member
-from quorate.runbooks.restore import REHEARSAL_STEPS, RESTORE_STEPS, add_node_steps, order_restore_steps
+from quorate.restore import replace_member
+from quorate.restore.runbook import REHEARSAL_STEPS, RESTORE_STEPS, add_node_steps, order_restore_steps
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, DATABASE_BYTES, LIVE, SNAPSHOT_BYTES, node
 
 

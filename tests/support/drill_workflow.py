@@ -12,18 +12,12 @@ from temporalio import activity, workflow
 from temporalio.client import Client, WorkflowHandle
 from temporalio.exceptions import ApplicationError
 
-from activities.engine.error_mapping import ErrorInterceptor
-from quorate.converge import Receipt
+from activities.engine.interceptors import ErrorInterceptor
+from quorate.admission.scheduled_runs import ScheduleSituation as Server
+from quorate.common.converge import Receipt
 from quorate.drill.authorization import build_drill_request
-from quorate.drill.probe_log import ProbeLog
-from quorate.engine.decisions import Decision
-from quorate.engine.operation import OperationRequest, OperationResult
-from quorate.engine.operation_records import RecordFile
-from quorate.engine.recovery_times import Check, OutageGap, ProbeResult, ProbeTries, ProbeVerb
-from quorate.inventory.parser import parse_inventory
-from quorate.node.supervision.systemd import SystemdUnit
-from quorate.runbook import Outcome
-from quorate.runbooks.drill import (
+from quorate.drill.outage import ProbeLog
+from quorate.drill.runbook import (
     ApiServerFiles,
     CheckWatchInput,
     CheckWatchResult,
@@ -35,8 +29,14 @@ from quorate.runbooks.drill import (
     MemberState,
     WatchResult,
 )
-from quorate.scenario.fields import Scenario
-from quorate.schedule.due_runs import ScheduleSituation as Server
+from quorate.drill.scenario import Scenario
+from quorate.engine.approval import Decision
+from quorate.engine.operation import OperationRequest, OperationResult
+from quorate.engine.operation_records import RecordFile
+from quorate.engine.recovery_times import Check, OutageGap, ProbeResult, ProbeTries, ProbeVerb
+from quorate.inventory.parser import parse_inventory
+from quorate.node.supervision.systemd import SystemdUnit
+from quorate.runbooks.row import Outcome
 from tests.support.demo_cluster import INVENTORY
 from tests.support.prove_workflow import ProveActivities
 from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE

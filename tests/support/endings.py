@@ -17,18 +17,18 @@ from temporalio.client import WorkflowFailureError, WorkflowHandle
 
 from activities.backup.backup_removal import PruneActivities
 from activities.engine.audited import AuditedStores
-from activities.engine.error_mapping import ErrorInterceptor
+from activities.engine.interceptors import ErrorInterceptor
 from activities.engine.registration import collect_activities
+from quorate.admission.scheduled_runs import DueDrill
+from quorate.backup_runbooks.prune import PruneRequest
+from quorate.common.errors import Denied, Refusal
+from quorate.drill.prove import BackupComparison
+from quorate.drill.scenario import Scenario
 from quorate.engine.plan import HoldChoice
-from quorate.errors import Denied, Refusal
 from quorate.inventory.backup_policy import Retention
 from quorate.node.leftovers import Leftover
 from quorate.ports import StoredObject
-from quorate.runbooks.prove import BackupComparison
-from quorate.runbooks.prune import PruneRequest
-from quorate.runbooks.tidy import LeftoverDecision
-from quorate.scenario.fields import Scenario
-from quorate.schedule.due_runs import DueDrill
+from quorate.restore.tidy import LeftoverDecision
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster, replace_trailer, seal_record
 from tests.support.daemon_workers import run_daemon_workers, scheduled_settings

@@ -15,7 +15,7 @@ from deploy.lab.etcd_release import debian_etcd_folder
 from deploy.lab.parts import make_debian_etcd
 from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from quorate.etcd.members import EtcdTarget
 from quorate.ports import EtcdClient
 from worker.runtime.temporal_server import find_free_port

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field, replace
 
 from quorate.engine.step_input import ClusterStepInput
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode
-from quorate.runbooks.restore import RESTORE_STEPS
+from quorate.restore.runbook import RESTORE_STEPS
 from tests.support.demo_plans import plan
 
 CONTROLLERS = ("kube-controller-manager", "kube-scheduler")

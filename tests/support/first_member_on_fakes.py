@@ -11,14 +11,14 @@ from activities.engine.registration import collect_activities
 from activities.restore.first_member import FirstMemberActivities
 from activities.restore.member_replacement import MemberReplacementActivities
 from activities.restore.node_activities import NodeActivities
+from quorate.admission.scheduled_runs import ScheduleSituation
 from quorate.backup.request import BackupRequest, build_backup_request
+from quorate.backup_runbooks.backup import BACKUP_WORKFLOW, BackupResult
 from quorate.engine.approved_plan import ApprovedPlan
 from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import RecordFile
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput
-from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
-from quorate.schedule.due_runs import ScheduleSituation
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import Machine
 from tests.fakes.member_files import MemberHosts

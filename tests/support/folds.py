@@ -5,11 +5,11 @@ from collections.abc import Iterable
 from activities.streams.snapshot_reader import check_pages, feed_examination
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.fold import Fold
-from quorate.database.last_revision import ReadAt
-from quorate.database.records import encode_key_value
-from quorate.database.snapshot_check import SnapshotCheck, join_blobs
-from quorate.database.tree_reader import TreeReader
-from quorate.database.tree_writer import SnapshotWriter, build_bucket_content
+from quorate.etcd.database.last_revision import ReadAt
+from quorate.etcd.database.records import encode_key_value
+from quorate.etcd.database.snapshot_check import SnapshotCheck, join_blobs
+from quorate.etcd.database.tree_reader import TreeReader
+from quorate.etcd.database.tree_writer import SnapshotWriter, build_bucket_content
 from tests.fakes import database
 
 Buckets = dict[bytes, dict[bytes, bytes]]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from quorate.ports import EtcdClient
 from tests.support.etcd_processes import EtcdCluster, prepare_etcd
 

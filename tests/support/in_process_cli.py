@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from quorate.audit import GENESIS_HASH, canonical_json, chain_record
 from quorate.backup.catalogue import MANIFEST_FILE, Manifest
+from quorate.common.audit import GENESIS_HASH, canonical_json, chain_record
 from tests.support.demo_cluster import INVENTORY, SNAPSHOT_BYTES
 from tests.support.manifests import manifest
 from tests.support.signing import sign_on_machine

@@ -14,13 +14,13 @@ from typing import Any
 import yaml
 from typer.main import get_command
 
-from quorate.errors import list_error_kinds
+from quorate.common.errors import list_error_kinds
+from quorate.common.released_strings import RETIRED_GATE_IDS
+from quorate.drill.scenario import ScenarioFile
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metric_definitions import METRICS
 from quorate.monitoring.metrics import list_outcomes
 from quorate.restore import gates, replace_gates
-from quorate.scenario.fields import ScenarioFile
-from quorate.text.released_strings import RETIRED_GATE_IDS
 from tests.support.documented_answers import documented_exit_codes, documented_rows
 from tests.support.repository import ROOT
 from worker.cli.app import build_app

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, field
 
-from quorate.audit import AuditedAct
-from quorate.converge import ActRun
+from quorate.common.audit import AuditedAct
+from quorate.common.converge import ActRun
 from quorate.ports import AuditJournal
 
 

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from quorate.database.records import encode_key_value, encode_record_name
-from quorate.database.tree_writer import SnapshotWriter, build_bucket_content
-from quorate.distributions.server_state import ServerState, read_server_state
+from quorate.etcd.database.records import encode_key_value, encode_record_name
+from quorate.etcd.database.tree_writer import SnapshotWriter, build_bucket_content
+from quorate.node.distributions.server_state import ServerState, read_server_state
 from quorate.remote.command import Command
 
 RECORDING = Path(__file__).with_name("k3s_recording.json")  # written by record_k3s.py

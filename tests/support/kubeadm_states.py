@@ -7,8 +7,7 @@ from typing import Any
 import yaml
 
 from quorate.node.facts.probe import NodeState
-from quorate.node.join.kubeadm_forecast import MANIFESTS_DIR, JoinForecast
-from quorate.node.join.kubeadm_settings import JoinSettings, KubeadmNode
+from quorate.node.join.kubeadm_join import MANIFESTS_DIR, JoinForecast, JoinSettings, KubeadmNode
 from quorate.ports import KubeNode
 from quorate.rolling.membership_context import MembershipContext
 from tests.support.demo_cluster import LIVE

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from quorate.converge import ActRun, ActsDone, Heartbeat
-from quorate.errors import CommandFailed
+from quorate.common.converge import ActRun, ActsDone, Heartbeat
+from quorate.common.errors import CommandFailed
 from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 from quorate.ports import RemoteNode

@@ -3,15 +3,15 @@
 from dataclasses import dataclass, field, replace
 
 from quorate.cluster.state import ClusterState
-from quorate.database.wal import LogPosition
+from quorate.common.errors import NoAnswer
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.inventory.parser import parse_inventory
 from quorate.node.firewall.client_firewall import NFT_PATH
-from quorate.runbooks.restore import build_restore_context, build_survey_probe, plan_restore
-from quorate.runbooks.restore_first_member import plan_first_member
+from quorate.restore.first_member import plan_first_member
+from quorate.restore.runbook import build_restore_context, build_survey_probe, plan_restore
 from tests.fakes.machine import Machine, Unit, seen
 from tests.fakes.member_files import build_database, build_log
 from tests.support.demo_cluster import INVENTORY, LIVE, etcd_status

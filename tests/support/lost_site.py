@@ -6,7 +6,7 @@ from deploy.lab.kubeconfig import format_kubeconfig
 from deploy.lab.pki import create_authority
 from quorate.backup.bundle import NodeBundle
 from quorate.node.tar_archive import PackedFile
-from quorate.site.node_files import KUBELET_PAIR_LINK
+from quorate.restore.site.node_files import KUBELET_PAIR_LINK
 
 OLD = {"a": "10.0.0.1", "b": "10.0.0.10", "c": "10.0.0.11"}
 NEW = {"x": "10.9.0.1", "y": "10.9.0.2", "z": "10.9.0.3"}

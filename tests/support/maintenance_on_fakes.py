@@ -8,10 +8,10 @@ from temporalio import workflow
 from temporalio.client import WorkflowHandle
 from temporalio.exceptions import ApplicationError
 
-from activities.backup.preflight import PreflightActivities
+from activities.backup.scheduled_run import PreflightActivities
+from quorate.admission.scheduled_runs import DueMaintenance, DueResult
 from quorate.backup.request import BackupRequest
-from quorate.runbooks.backup import BackupResult
-from quorate.schedule.due_runs import DueMaintenance, DueResult
+from quorate.backup_runbooks.backup import BackupResult
 from tests.support.demo_cluster import inventory
 from tests.support.operations_on_fakes import INVENTORY_ROOT, OperationsOnFakes
 from tests.support.queues import STEPS_QUEUE

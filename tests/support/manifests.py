@@ -13,9 +13,15 @@ from quorate.backup.catalogue import (
     join_key,
 )
 from quorate.backup.request import BackupRequest
+from quorate.backup_runbooks.backup import (
+    BackupSource,
+    BackupStepInput,
+    ReadBackResult,
+    StreamedSnapshot,
+    build_manifest,
+)
 from quorate.etcd.members import EtcdTarget, HashKV
 from quorate.inventory.stores import Store
-from quorate.runbooks.backup import BackupSource, BackupStepInput, ReadBackResult, StreamedSnapshot, build_manifest
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.fakes.store import MemoryStore
 from tests.support.demo_cluster import DATABASE_BYTES, SNAPSHOT_BYTES

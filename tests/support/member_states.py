@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from quorate.cluster.state import ClusterState
-from quorate.database.wal import LogPosition
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import EtcdStatus
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState

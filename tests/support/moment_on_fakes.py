@@ -6,7 +6,7 @@ from quorate.continuous.changes import Moment
 from quorate.engine.approved_plan import NO_SNAPSHOT, MomentSource
 from quorate.engine.step_results import TakenSnapshot
 from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
-from quorate.runbooks.restore import insert_after
+from quorate.restore.runbook import insert_after
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT
 from tests.support.demo_plans import snapshot_ref
 from tests.support.restore_on_fakes import RestoreOnFakes

@@ -12,14 +12,14 @@ from temporalio import activity
 from temporalio.client import WorkflowHandle
 
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.cluster.plan_activities import PlanActivities
+from activities.planning import PlanActivities
 from quorate.backup.bundle import NodeBundle, write_bundle_tar
 from quorate.backup.catalogue import ManifestBundle
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer
 from quorate.engine.operation import OperationRequest, OperationResult
 from quorate.engine.options import build_options
 from quorate.engine.plan import Plan
-from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.machines import Component, Kubernetes
 from quorate.inventory.models import Cluster
@@ -29,9 +29,10 @@ from quorate.node.tar_archive import PackedFile
 from quorate.node.tls.leaf_files import SERVER, LeafCertificate, LeafPlace, NodeLeaves
 from quorate.node.tls.leaf_renewal import AuthorityKey
 from quorate.remote.command import build_node
-from quorate.runbook_table import get_runbook
-from quorate.runbooks import lay, maintain, replace_member, restore, rotate_certificates, tidy
-from quorate.runbooks.tidy import LeftoverDecision
+from quorate.restore import lay, replace_member, runbook, tidy
+from quorate.restore.tidy import LeftoverDecision
+from quorate.rolling import maintain, rotate_certificates
+from quorate.runbooks.table import get_runbook
 from tests.fakes.machine import FakeHosts, Machine, Unit
 from tests.support.demo_cluster import LIVE, etcd_status, inventory
 from tests.support.demo_plans import snapshot_ref
@@ -125,7 +126,7 @@ class MachineSurvey:
         silent = NoAnswer("does not answer")
         return build_state(
             nodes={
-                m.name: hosts.survey(build_node(name, cluster, m), restore.build_survey_probe(cluster))
+                m.name: hosts.survey(build_node(name, cluster, m), runbook.build_survey_probe(cluster))
                 if m.name in there
                 else silent
                 for m in cluster.members
@@ -193,7 +194,7 @@ class OperationsOnFakes(RestoreOnFakes):
 
     def planned(self, kind: str, request: OperationRequest) -> Plan:
         if kind == "restore":
-            whole = restore.plan_restore(request, self.seen)
+            whole = runbook.plan_restore(request, self.seen)
             whole = replace(whole, chosen=replace(whole.chosen, snapshot=snapshot_ref()), refusals=())
         elif kind == "replace-member":
             whole = replace_member.plan_replace_member(request, self.as_one(self.seen), {})

@@ -7,8 +7,8 @@ from temporalio.client import WorkflowHandle
 from activities.cluster.claim_scan import ClaimScan
 from quorate.engine.operation import AdoptedOperation, OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
-from quorate.restore.data_locations import describe_data_locations
-from quorate.runbooks.adopt import find_adoption_point, list_finished_steps
+from quorate.restore.adopt import find_adoption_point, list_finished_steps
+from quorate.restore.undo import describe_data_locations
 from tests.fakes.machine import FakeHosts
 from tests.support.demo_cluster import LIVE, inventory
 from tests.support.queues import STEPS_QUEUE

@@ -26,26 +26,26 @@ import urllib3
 from activities.adapters.etcd import unary_connection as http2
 from activities.adapters.etcd.connection import ANSWER_BYTES_MAX
 from activities.adapters.etcd.metrics import EtcdMetrics
+from activities.adapters.http import HttpWebhooks
 from activities.adapters.kube_api import KubeApi
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.local.release_files import LocalReleases
 from activities.adapters.stores.directory_store import DirectoryStore
-from activities.adapters.webhooks import HttpWebhooks
-from activities.backup.throttle import read_disks
+from activities.backup.member_stream import read_disks
 from activities.cluster.bundle_reader import read_verified_bundle
 from activities.cluster.snapshot_files import decompress_file, open_local_file
-from activities.streams.compression import compress_zstd
+from activities.streams.codecs import compress_zstd
 from quorate.backup.catalogue import ManifestBundle
 from quorate.backup.snapshot_file import FileLocation
+from quorate.common.errors import QuorateError
 from quorate.engine.operation_records import load_lineages
 from quorate.engine.record_files import list_record_files
-from quorate.errors import QuorateError
 from quorate.etcd.members import EtcdTarget
 from quorate.kubernetes.stored_objects import RECORD_BYTES_MAX, decode_stored_object
 from tests.support.backup_steps import AGE_CIPHER
 from tests.support.etcd_processes import ETCD_CLIENTS
 from worker.cli.common.approval_signature import read_signature
-from worker.service.kit.archive import KIT_CONTENTS_FILE, open_kit
+from worker.service.kit import KIT_CONTENTS_FILE, open_kit
 
 MEMORY_BYTES = 1536 << 20  # it includes the stacks of all threads
 HUGE_BYTES = 4 << 30

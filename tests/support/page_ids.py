@@ -9,26 +9,24 @@ from quorate.diagnosis.cluster_size import LATENCY_LIMITS
 from quorate.diagnosis.config_advice import DANGEROUS_FLAGS, FLAG_LIMITS
 from quorate.engine.gates import GateTable
 from quorate.node.supervision.process_kind import FROZEN_STATE
+from quorate.restore.distributions import LEAVE_RULE, UNTRIED_RULE
+from quorate.restore.freeze import FREEZE_GATES
 from quorate.restore.gates import RESTORE_GATES
-from quorate.restore.leaving_members import LEAVE_RULE
 from quorate.restore.replace_gates import REPLACE_GATES
-from quorate.restore.untried_distributions import UNTRIED_RULE
-from quorate.rolling.address_gates import ADDRESS_GATES
-from quorate.rolling.authority_gates import AUTHORITY_GATES
+from quorate.restore.site.gates import SITE_GATES
 from quorate.rolling.certificate_gates import ROTATION_GATES
-from quorate.rolling.flags_gates import FLAGS_GATES
-from quorate.rolling.maintain_gates import MAINTAIN_GATES
+from quorate.rolling.maintain import MAINTAIN_GATES
 from quorate.rolling.membership_gates import DISK_RULE, MEMBERSHIP_GATES
 from quorate.rolling.preflight import PREFLIGHT_GATES
+from quorate.rolling.rolling_plan import SETTINGS_RULE
+from quorate.rolling.rotate_authority import AUTHORITY_GATES
+from quorate.rolling.set_flags import FLAGS_GATES
+from quorate.rolling.start_member import START_GATES
+from quorate.rolling.update_member import ADDRESS_GATES, SIGNER_RULE
 from quorate.rolling.upgrade_gates import UPGRADE_GATES
-from quorate.runbooks.freeze import FREEZE_GATES
-from quorate.runbooks.rolling_plan import SETTINGS_RULE
-from quorate.runbooks.start_member import START_GATES
-from quorate.runbooks.undelete import UNDELETE_GATES
-from quorate.runbooks.update_member import SIGNER_RULE
-from quorate.site.gates import SITE_GATES
+from quorate.undelete.runbook import UNDELETE_GATES
 from tests.support.repository import ROOT
-from worker.service.kit.wheels import PACKAGES
+from worker.service.kit import PACKAGES
 
 GATE_TABLES: dict[str, GateTable[Any]] = {
     "restore": (*RESTORE_GATES, *SITE_GATES, LEAVE_RULE, UNTRIED_RULE),

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from quorate.passkeys import PasskeyAssertion
-from quorate.ssh_signatures import PASSKEY_TYPE, pack_string
+from quorate.common.ssh_signatures import PASSKEY_TYPE, pack_string
+from quorate.engine.passkeys import PasskeyAssertion
 from tests.support.repository import ROOT
 
 ORIGIN = "https://quorate.example.org"

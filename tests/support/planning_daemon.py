@@ -9,23 +9,23 @@ from typing import Any
 
 from temporalio.client import Client
 
-from activities.cluster.before_and_after import ComparisonActivities
+from activities.cluster.cluster_observer import ComparisonActivities
 from activities.cluster.fresh_plans import FreshPlans
-from activities.cluster.restore_survey import RestoreSurveyor
 from activities.cluster.survey import ignore_message
-from quorate.comparison.observations import Look
+from activities.restore.survey import RestoreSurveyor
+from quorate.cluster.comparison.observations import Look
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.engine.plan_query import PlanQuery
-from quorate.runbooks.restore import RUNBOOK
+from quorate.restore.runbook import RUNBOOK
 from tests.support.clock import ManualClock
 from tests.support.edited_inventory import format_inventory
 from tests.support.restore_on_fakes import RestoreOnFakes
 from tests.support.restore_through_service import wait_for_poller
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.temporal.admission import AdmissionActivity
-from worker.daemon.temporal.plan_answers import PlanAnswerActivity
+from worker.daemon.temporal.answers import PlanAnswerActivity
 from worker.daemon.temporal.task_queues import build_queue_workers
 from worker.inventory_file import load_settings
 from worker.runtime.namespace_ownership import read_ownership

@@ -9,12 +9,8 @@ from typing import Any
 from temporalio import activity
 from temporalio.client import Client, WorkflowHandle
 
-from activities.engine.error_mapping import ErrorInterceptor
-from quorate.engine.decisions import Decision
-from quorate.engine.operation_records import RecordFile
-from quorate.engine.recovery_times import Check
-from quorate.remote.command import Node
-from quorate.runbooks.prove import (
+from activities.engine.interceptors import ErrorInterceptor
+from quorate.drill.prove import (
     ApiServerResult,
     BackupComparison,
     ProofBackup,
@@ -24,6 +20,10 @@ from quorate.runbooks.prove import (
     RestoredBackup,
     build_prove_result,
 )
+from quorate.engine.approval import Decision
+from quorate.engine.operation_records import RecordFile
+from quorate.engine.recovery_times import Check
+from quorate.remote.command import Node
 from tests.support.backup_steps import STORE_SETTINGS
 from tests.support.demo_cluster import SSH
 from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE

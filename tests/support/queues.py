@@ -1,6 +1,6 @@
 """The queues of an inventory without an `id`."""
 
-from quorate.schedule.temporal_names import ServerNames
+from quorate.engine.temporal_names import ServerNames
 
 NAMES = ServerNames()
 STEPS_QUEUE, STREAMS_QUEUE, SCHEDULED_QUEUE = NAMES.steps_queue, NAMES.streams_queue, NAMES.scheduled_queue

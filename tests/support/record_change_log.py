@@ -31,7 +31,7 @@ from tests.support.released_log import encode_records
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 CLUSTER = "logged"
 KEEP_DAYS = 36500  # so that no later daemon removes a segment of the sample

@@ -11,8 +11,8 @@ from pathlib import Path
 from deploy.lab.k3s_files import SERVER_UNIT
 from deploy.lab.spec import Lab, Node, load_lab
 from deploy.lab.wreck import run_checked
-from quorate.distributions.bootstrap_data import STORED_PREFIXES, read_last_values
-from quorate.distributions.server_state import read_server_state
+from quorate.node.distributions.server_state import read_server_state
+from quorate.node.distributions.start_checks import STORED_PREFIXES, read_last_values
 from quorate.remote.command import Command
 from tests.support.k3s_data import RECORDING
 

@@ -25,7 +25,7 @@ from deploy.lab.lab import LabSpec, down, up
 from deploy.lab.wreck import run_checked
 from quorate.engine.approval import APPROVAL_NAMESPACE, format_approval_message, format_expiry
 from quorate.engine.operation import AwaitedApproval
-from quorate.passkeys import build_challenge
+from quorate.engine.passkeys import build_challenge
 from tests.record import cleaned
 from tests.support.console import send_request
 from tests.support.e2e.lab_histories import fetch_newest
@@ -45,8 +45,8 @@ from tests.support.released import BLOG, FENCED_CONFIG_MAP, HOMES, SHOP_LAB, TLS
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import wait_for_client
-from worker.service.console.passkey_login import LOGIN_NAMESPACE
-from worker.state.follower_states import read_follower_states
+from worker.service.console.access import LOGIN_NAMESPACE
+from worker.state.daemon_notes import read_follower_states
 
 CLUSTER = "shop"
 CONSOLE_PORT = 23798

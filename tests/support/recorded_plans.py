@@ -16,15 +16,15 @@ from temporalio import activity
 from temporalio.common import RawValue
 from temporalio.exceptions import ApplicationError
 
-from quorate.converge import Receipt
+from quorate.common.converge import Receipt
+from quorate.common.operation_ids import format_operation_id
 from quorate.engine.approval import ApprovalVerdict
 from quorate.engine.operation import GivenApproval, OperationRequest
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.undeletion import Omission, UndeletedObjects
-from quorate.operation_ids import format_operation_id
-from quorate.runbook_table import find_runbook
-from quorate.runbooks.undelete import CREATE_STEP, encode_undeleted_objects
+from quorate.runbooks.table import find_runbook
+from quorate.undelete.runbook import CREATE_STEP, encode_undeleted_objects
 from tests.support.endings import Ending, Handle, decided, ended
 from tests.support.queues import STEPS_QUEUE
 from tests.support.released import HISTORIES, RELEASED, read_json

@@ -9,13 +9,13 @@ from temporalio import activity, workflow
 
 from activities.adapters.local.audit_files import FileJournals
 from activities.engine.record_writer import RecordWriter
-from quorate.converge import Receipt
+from quorate.common.converge import Receipt
+from quorate.common.operation_ids import format_operation_id
 from quorate.engine.operation import OperationProgress, OperationRequest, StepRecord
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
 from quorate.engine.step_input import NodeStepInput
-from quorate.operation_ids import format_operation_id
-from quorate.runbook import Lock
+from quorate.runbooks.row import Lock
 from tests.support.console import RunningConsole
 from tests.support.queues import STEPS_QUEUE
 from tests.support.restore_on_fakes import RestoreOnFakes

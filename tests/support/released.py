@@ -15,6 +15,7 @@ import pytest
 
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
+from tests.support.repository import ROOT
 
 # How `tests.support.record_release` has recorded them. Paths and ports are as long as those that take their place.
 HOMES = {
@@ -31,7 +32,7 @@ TLS = {"cacert": "ca.crt", "cert": "server.crt", "key": "server.key"}
 SHOP_LAB = {"members": 1, "control_plane": "systemd", "sandbox": True}
 BLOG = {"first": "written after the backup", "second": "also only in the change log"}  # deleted ConfigMaps of `shop`
 FENCED_CONFIG_MAP = "fenced"  # also in the namespace `blog`
-RELEASED = Path(__file__).parents[1] / "released"
+RELEASED = ROOT / "tests/released"
 VERSIONS = sorted(path.name for path in RELEASED.iterdir() if (path / "schemas.json").exists())
 PROMISED_VERSIONS = [version for version in VERSIONS if (RELEASED / version / "promised.json").exists()]
 # Of each version the clusters whose commands were recorded.

@@ -19,16 +19,16 @@ from temporalio.worker import Interceptor, Worker
 
 from activities.adapters.local.audit_files import FileJournals
 from activities.attempt import report_progress
-from activities.cluster.before_and_after import ComparisonActivities
-from activities.engine.approvals import ApprovalActivities
-from activities.engine.decisions import DecisionActivities
-from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
+from activities.cluster.cluster_observer import ComparisonActivities
+from activities.engine.approvals import ApprovalActivities, DecisionActivities
+from activities.engine.interceptors import ErrorInterceptor, HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from activities.restore.lost_node_files import LostFilesActivities
 from activities.restore.node_activities import NodeActivities
-from quorate.comparison.observations import Look
-from quorate.converge import Receipt
+from quorate.cluster.comparison.observations import Look
+from quorate.common.converge import Receipt
+from quorate.common.errors import BadInput, Failed
+from quorate.common.ssh_signatures import Signer
 from quorate.engine.operation import (
     AwaitedApproval,
     GivenApproval,
@@ -43,9 +43,7 @@ from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, HoldChoice, Plan
 from quorate.engine.step_input import ClusterStepInput, NodeStepInput
 from quorate.engine.step_results import TakenSnapshot
-from quorate.errors import BadInput, Failed
 from quorate.inventory.stores import Store as StoreSettings
-from quorate.ssh_signatures import Signer
 from tests.fakes.machine import FakeHosts, Machine, Unit
 from tests.support.clock import ManualClock
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, LIVE, inventory

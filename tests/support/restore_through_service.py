@@ -12,11 +12,11 @@ from typing import Any
 
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.common.errors import Busy, DidNotConverge, Held
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan
-from quorate.errors import Busy, DidNotConverge, Held
-from quorate.runbook import Runbook
+from quorate.runbooks.row import Runbook
 from tests.support.demo_cluster import inventory
 from tests.support.operations_on_fakes import OperationsOnFakes
 from worker.inventory_file import Settings

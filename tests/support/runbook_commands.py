@@ -21,9 +21,9 @@ from activities.adapters.local.audit_files import FileJournals
 from activities.restore.first_member import FirstMemberActivities
 from activities.restore.node_activities import NodeActivities, build_restored
 from quorate.cluster.data_source import IN_PLACE, MemberSource
-from quorate.converge import ActRun, ActsDone, Heartbeat
-from quorate.engine.approved_plan import Step
-from quorate.engine.first_member import FirstMember, WaitingNode
+from quorate.common.converge import ActRun, ActsDone, Heartbeat
+from quorate.common.released_strings import reword_step_title
+from quorate.engine.approved_plan import FirstMember, Step, WaitingNode
 from quorate.engine.plan import Plan
 from quorate.engine.step_input import NodeStepInput
 from quorate.node.data.own_database import OwnDatabase
@@ -33,9 +33,10 @@ from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import list_changed_paths
+from quorate.restore import freeze, replace_member, thaw, tidy
+from quorate.restore.first_member import BUILD_STEP, order_steps
 from quorate.restore.join_recovery import build_fence
-from quorate.runbooks import freeze, replace_member, thaw, tidy
-from quorate.runbooks.restore import (
+from quorate.restore.runbook import (
     BLOCK_STEP,
     EQUIP_STEP,
     INHERIT_STEP,
@@ -45,8 +46,6 @@ from quorate.runbooks.restore import (
     UNEQUIP_STEP,
     UNLIST_STEP,
 )
-from quorate.runbooks.restore_first_member import BUILD_STEP, order_steps
-from quorate.text.released_strings import reword_step_title
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, LIVE
 from tests.support.demo_plans import (
@@ -70,7 +69,7 @@ from tests.support.demo_plans import (
 from tests.support.repository import ROOT
 from tests.support.restore_on_fakes import ReadOnlyStore, healthy_machine
 from tests.support.services import memory_services
-from worker.service.page_files import MARKED_SECTION
+from worker.service.pages import MARKED_SECTION
 
 RUNBOOKS = ROOT / "runbooks"
 

@@ -11,20 +11,19 @@ from typing import Any
 
 from activities.adapters.etcd.watch import GrpcWatchedMembers
 from activities.adapters.stores.directory_store import DirectoryStore
+from activities.continuous.chain_recorder import Outbox
 from activities.continuous.change_log import ChangeLog
+from activities.continuous.event_loop import PacedLoop
 from activities.continuous.follower import Follower
-from activities.continuous.outbox import Outbox
-from activities.continuous.paced_loop import PacedLoop
 from activities.continuous.spool import Spool
 from activities.links import MeasuredLinks
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Unreachable
+from quorate.common.link import Link
 from quorate.continuous.changes import Transaction
 from quorate.continuous.follower_state import FollowerState
-from quorate.continuous.loop_pace import LoopPace
-from quorate.continuous.read_pace import PAUSE_S_MAX
-from quorate.converge import Heartbeat
-from quorate.errors import Unreachable
+from quorate.continuous.pacing import PAUSE_S_MAX, LoopPace
 from quorate.etcd.members import EtcdTarget
-from quorate.link import Link
 from quorate.ports import ObjectStore, StoredObject
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import BackupRun

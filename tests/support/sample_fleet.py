@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 
-from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.common.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
@@ -19,9 +19,9 @@ from tests.support.demo_cluster import inventory
 from tests.support.manifests import manifest
 from tests.support.state_changes import change_state
 from worker.runtime.operations_client import OperationRun, OperationStatus
-from worker.service.health.cluster_health import ClusterHealth, summarize_health
-from worker.service.health.cluster_summary import ClusterSummary
-from worker.service.health.fleet import Fleet
+from worker.service.diagnosis.cluster_health import ClusterHealth, summarize_health
+from worker.service.diagnosis.cluster_summary import ClusterSummary
+from worker.service.diagnosis.fleet import Fleet
 
 HOSTILE_NAME = "<script>alert(1)</script>"
 HOSTILE_TEXT = '"><img src=x onerror=alert(1)> {{ 7*7 }} \u202egnp.exe'

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.backup.catalogue import SNAPSHOT_FILE, format_snapshot_directory, get_snapshot_id, join_key
+from quorate.common.operation_ids import format_operation_id
+from quorate.drill.runbook import DrillResult
 from quorate.engine.operation_records import get_type_adapter
-from quorate.operation_ids import format_operation_id
-from quorate.runbook import DrillVerdict
-from quorate.runbooks.drill import DrillResult
+from quorate.runbooks.row import DrillVerdict
 from tests.support.change_log import append_log, build_change_log
 from tests.support.demo_cluster import SNAPSHOT_BYTES
 from tests.support.kubernetes_changes import WrittenLog

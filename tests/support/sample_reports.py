@@ -15,27 +15,28 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import TypeAdapter
 
-from activities.adapters.crypto.signing_key import Ed25519SigningKey
-from quorate.audit import canonical_json, chain_record
+from activities.adapters.crypto.signatures import Ed25519SigningKey
 from quorate.backup.catalogue import Manifest
+from quorate.common.audit import canonical_json, chain_record
+from quorate.common.operation_ids import format_operation_id
+from quorate.common.ssh_signatures import format_fingerprint
+from quorate.drill.runbook import DataLoss, DrillResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_times import Check, CreatedResource, OutageGap, ProbeResult, ProbeTries, RecoveryTimes
-from quorate.operation_ids import format_operation_id
 from quorate.report.builder import build_report
 from quorate.report.document import ComparedOperation, Report
 from quorate.report.input import DRILL_RESULT_ADAPTER, ReportInput, SnapshotProvenance
 from quorate.report.objectives import build_compared_operation
 from quorate.report.seal import seal_report
-from quorate.runbook import DrillVerdict
-from quorate.runbooks.drill import DataLoss, DrillResult
-from quorate.ssh_signatures import format_fingerprint
+from quorate.runbooks.row import DrillVerdict
+from tests.support.repository import ROOT
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 from worker.service.records.record_lookup import read_local_record
 from worker.service.records.report_input import collect_report_input
 
-GOLDEN = Path(__file__).parents[1] / "golden"
+GOLDEN = ROOT / "tests/golden"
 CREATED_AT = datetime(2026, 11, 30, 8, 0, tzinfo=UTC).timestamp()
 SEED = b"a key of the tests, nobody else!"
 SEAL_KEY = Ed25519SigningKey(Ed25519PrivateKey.from_private_bytes(SEED))

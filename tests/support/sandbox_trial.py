@@ -1,5 +1,5 @@
 """The etcd that a sandbox starts from a backup."""
 
-from quorate.sandbox.etcd_server import SandboxTrial
+from quorate.drill.sandbox.etcd_server import SandboxTrial
 
-TRIAL = SandboxTrial("/var/lib/quorate/sandbox/data", "prove-1", "/usr/local/bin/etcd")
+TRIAL = SandboxTrial("/var/lib/quorate/drill/sandbox/data", "prove-1", "/usr/local/bin/etcd")

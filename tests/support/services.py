@@ -3,13 +3,13 @@
 import time
 
 from activities.adapters.crypto.age import PyrageCipher
-from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signatures import SshSignatures
 from activities.adapters.crypto.x509 import X509Reader
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.local.release_files import LocalReleases
 from activities.engine.audited import OpenJournal
 from activities.engine.services import Services, build_services
-from quorate.converge import Clock, Heartbeat
+from quorate.common.converge import Clock, Heartbeat
 from quorate.ports import EtcdClients, ObjectStores, RemoteNodes, SignatureVerifier
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts

@@ -5,10 +5,9 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
+from activities.adapters.crypto.signatures import Ed25519SigningKey, SshSignatures, load_signing_key
 from quorate.backup.catalogue import Manifest
-from quorate.backup.manifest_signature import sign_manifest
+from quorate.backup.signatures import sign_manifest
 from quorate.backup.signers import TrustedSigners
 
 SIGNING_KEY = Ed25519SigningKey(Ed25519PrivateKey.generate())

@@ -3,7 +3,7 @@
 from dataclasses import fields, replace
 
 from quorate.cluster.state import ClusterState
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 
 
 def change_state(seen: ClusterState, *, store_error="", **changes) -> ClusterState:

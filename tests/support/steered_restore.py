@@ -12,8 +12,8 @@ from activities.engine.record_writer import RecordWriter
 from quorate.engine.approval import format_expiry
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
-from quorate.inventory.people import Approval
-from quorate.runbook import Lock
+from quorate.inventory.policies import Approval
+from quorate.runbooks.row import Lock
 from tests.support.console import RunningConsole, run_console
 from tests.support.demo_cluster import inventory
 from tests.support.queues import NAMES, STEPS_QUEUE

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from quorate.cluster.state import ClusterState
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from quorate.node.facts.probe import NodeState, UnitState
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import manifest

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signatures import SshSignatures
 from activities.adapters.crypto.x509 import X509Reader
-from activities.cluster.restore_survey import RestoreSurveyor
+from activities.restore.survey import RestoreSurveyor
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Plan

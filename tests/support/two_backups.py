@@ -7,7 +7,7 @@ from temporalio.testing import ActivityEnvironment
 from activities.attempt import report_progress
 from activities.backup.backup_verification import VerifyActivities
 from quorate.backup.catalogue import BackupIndex, load_backup_index
-from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
+from quorate.backup_runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster
 from tests.support.journal import MemoryJournal

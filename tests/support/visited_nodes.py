@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 
 import yaml
 
-from quorate.discovery.node_survey import NOT_ASKED, ClientCredential, VisitedNode
-from quorate.errors import NoAnswer
+from quorate.cluster.discovery.node_survey import NOT_ASKED, ClientCredential, VisitedNode
+from quorate.common.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.node.facts.probe import PathState, parse_probe_output
 from tests.support.demo_cluster import etcd_status

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from quorate.common.errors import BadInput, NotApproved
+from quorate.common.ssh_signatures import Signer, SshSignature, parse_public_key
 from quorate.engine.approval import ApprovalCheck, format_approval_message, judge_approval, require_approval_namespace
 from quorate.engine.operation import AwaitedApproval, GivenApproval, find_approval_defect
-from quorate.errors import BadInput, NotApproved
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
-from quorate.runbooks.restore import plan_restore
-from quorate.ssh_signatures import Signer, SshSignature, parse_public_key
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import INVENTORY
 from tests.support.restore_request import restore_request
 from tests.support.stopped_clusters import CLUSTER_DOWN

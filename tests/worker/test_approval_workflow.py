@@ -15,11 +15,11 @@ from temporalio.client import (
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.common.ssh_signatures import Signer, parse_public_key
 from quorate.engine.approval import format_approval_message
 from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import Gate
-from quorate.runbook import Outcome
-from quorate.ssh_signatures import Signer, parse_public_key
+from quorate.runbooks.row import Outcome
 from tests.support.passkeys import read_auditor_commands, run_shell
 from tests.support.restore_on_fakes import RestoreOnFakes, approve, wait_for_approval_request
 from worker.cli.common.approval_signature import sign_with_key

@@ -4,16 +4,21 @@ import time
 
 import pytest
 
-from quorate.continuous import search_budget
-from quorate.continuous.search_budget import limit_search
-from quorate.text.times import format_iso_time
+from quorate.common.times import format_iso_time
+from quorate.continuous import log_index
+from quorate.continuous.log_index import limit_search
 from tests.support.in_process_cli import InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE
 from tests.support.sample_history import store_backup, store_day
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.backups.restore_point import choose_named_backup, find_restore_point
-from worker.service.backups.timeline import read_log_coverage, read_stored_backups, search_bursts
+from worker.service.backup.timeline import (
+    choose_named_backup,
+    find_restore_point,
+    read_log_coverage,
+    read_stored_backups,
+    search_bursts,
+)
 
 
 @pytest.fixture
@@ -78,7 +83,7 @@ def test_search_keeps_deletions_by_people_and_no_value(cli, day):
 
 @pytest.mark.parametrize(("limit", "value"), [("SEGMENTS", 7), ("REVISIONS", 50)])
 def test_search_of_a_large_log_covers_the_newest_part_and_says_so(cli, day, monkeypatch, limit, value):
-    monkeypatch.setattr(search_budget, f"SEARCH_{limit}_MAX", value)
+    monkeypatch.setattr(log_index, f"SEARCH_{limit}_MAX", value)
     search = search_day(cli, day)
     assert [each.burst.total for each in list_deletions(search)] == [3]
     assert day.get_time(15) < search.span.since < day.get_time(16)

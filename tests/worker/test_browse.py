@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from quorate.errors import BadInput
-from quorate.sandbox.api_server import ApiAnswer
+from quorate.common.errors import BadInput
+from quorate.drill.sandbox.api_server import ApiAnswer
 from worker.cli.common.interrupts import cleanup_on_interrupt
-from worker.cli.snapshots_browse import find_shell, run_with_kubeconfig
+from worker.cli.snapshots_contents import find_shell, run_with_kubeconfig
 
 
 @pytest.fixture

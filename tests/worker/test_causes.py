@@ -9,16 +9,16 @@ from typing import Any
 
 import pytest
 
-from quorate.backup.undelivered import UndeliveredLog
+from quorate.backup.store_listing import UndeliveredLog
+from quorate.common.errors import Denied, NoAnswer
+from quorate.common.operation_ids import format_operation_id
 from quorate.continuous.follower_state import ChainEnd, FollowerState
 from quorate.diagnosis.polled_outages import CONFIRM_S
 from quorate.engine.operation import OperationProgress, StepRecord
-from quorate.errors import Denied, NoAnswer
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.stores import Store
-from quorate.monitoring.causes import OF_OUTAGE, Cause, Handling, choose_handling
+from quorate.monitoring.incidents import OF_OUTAGE, Cause, Handling, choose_handling
 from quorate.monitoring.notifications import LOG_OUTCOME, Notification
-from quorate.operation_ids import format_operation_id
 from quorate.ports import ObjectStore, ObjectStores
 from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster, backup_manifest
 from tests.support.demo_cluster import etcd_status

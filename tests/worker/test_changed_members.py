@@ -13,7 +13,7 @@ from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.rolling.membership_context import MembershipContext
-from quorate.runbooks.scale import plan_scale
+from quorate.rolling.scale import plan_scale
 from tests.support.rolling_states import observe, request, settings
 from worker.cli.common.context import CliContext
 from worker.service.operations.changed_members import complete_member_change

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from activities.adapters.stores.directory_store import DirectoryStore
+from quorate.common.errors import BadInput
 from quorate.continuous.changes import Change
 from quorate.engine.undeletion import UndeleteChoice
-from quorate.errors import BadInput
 from tests.support.change_log import append_log, build_change_log
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.kubernetes_changes import SECRET_VALUE, WrittenLog
@@ -19,9 +19,8 @@ from tests.support.manifests import manifest
 from worker.cli.common.local_progress import LocalProgress
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.mistakes.revert import read_change_query
-from worker.service.mistakes.undelete import find_deletion_scope
-from worker.service.mistakes.undelete_sources import SourceSearch
+from worker.service.undelete.revert import read_change_query
+from worker.service.undelete.undelete import SourceSearch, find_deletion_scope
 
 
 @pytest.fixture

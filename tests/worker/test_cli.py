@@ -19,20 +19,20 @@ from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSample
 from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.backup.catalogue import MANIFEST_FILE, LiveKeyCounts, ManifestContent, PageCounts
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.common.errors import NoDaemon
+from quorate.common.operation_ids import ULID_LETTERS
 from quorate.engine.approved_plan import NO_SNAPSHOT
 from quorate.engine.operation_records import encode_plan
-from quorate.errors import NoDaemon
 from quorate.etcd.revision_clock import RevisionSample
-from quorate.operation_ids import ULID_LETTERS
 from quorate.restore.gates import RESTORE_GATE_IDS
-from quorate.runbook_table import get_runbook
+from quorate.runbooks.table import get_runbook
 from tests.support.demo_plans import plan, replacement_plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.signing import SIGNING_KEY
 from worker.__main__ import run_command_line
 from worker.runtime.operations_client import OperationRun
-from worker.service.health.overview import choose_shown_operations
+from worker.service.diagnosis.overview import choose_shown_operations
 from worker.service.inputs import make_operation_id
 from worker.service.json.plans import ReplacementPlanAnswer, RestorePlanAnswer
 from worker.service.json.schedules import HistoryAnswer, TriggeredRunAnswer
@@ -153,7 +153,7 @@ class TestCommandsWithoutDaemon:
         assert (code, "up --detach" in err) == (6, True)
 
     def test_status_shows_full_state_disk(self, cli: InProcessCli, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr("worker.state.state_disk.LOW_BYTES", 1 << 62)
+        monkeypatch.setattr("worker.state.state_directory.LOW_BYTES", 1 << 62)
         code, output = cli.json()
         (own,) = output["findings"]
         assert (code, own["id"], own["level"]) == (3, "state-disk", "WARN")
@@ -597,7 +597,7 @@ def test_backup_command_loads_plan_modules_only_after_start(cli: InProcessCli) -
         "quorate.backup.catalogue",
         "quorate.engine.operation",
         "quorate.engine.plan",
-        "quorate.runbooks.backup",
+        "quorate.backup_runbooks.backup",
         "worker.cli.restore",
     }
     program = (

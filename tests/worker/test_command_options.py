@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from quorate.errors import Detached
+from quorate.common.errors import Detached
 from tests.support.in_process_cli import Capture, InProcessCli
 from worker.__main__ import run_command_line
-from worker.cli.common.confirmation import ask_for_name
 from worker.cli.common.context import CliContext
+from worker.cli.common.questions import ask_for_name
 
 pytestmark = pytest.mark.slow
 

@@ -9,14 +9,14 @@ import pytest
 from activities.adapters.crypto.x509 import X509Reader
 from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.pki import Authority, compute_year, create_authority, sign_authority
-from quorate.diagnosis.own_credentials import diagnose_own_credentials
-from quorate.discovery.copied_credentials import PemCredential, choose_renewal, locate_sources, renew_kubeconfig
+from quorate.cluster.discovery.credential_files import PemCredential, choose_renewal, locate_sources, renew_kubeconfig
+from quorate.diagnosis.certificates import diagnose_own_credentials
 from quorate.inventory.parser import parse_inventory
 from quorate.kubernetes.kubeconfig import Kubeconfig, KubeconfigValue, format_kubeconfig, parse_kubeconfig
 from quorate.node.facts.certificates import DAY_S
 from tests.support.edited_inventory import format_inventory
 from worker.runtime.credential_expiry import CredentialExpiry
-from worker.state.init_copies import read_init_copies
+from worker.state.recorded_facts import read_init_copies
 
 CA, OTHER_CA = create_authority("etcd-ca"), create_authority("etcd-ca")
 EXTENDED_CA = sign_authority(CA.name, CA.key, compute_year(datetime.now(UTC) + timedelta(days=500)))

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from activities.cluster.claim_scan import ClaimScan
-from quorate.errors import Refusal
-from quorate.runbooks.prune import build_prune_request
-from quorate.schedule.temporal_names import get_run_workflow_id
+from quorate.backup_runbooks.prune import build_prune_request
+from quorate.common.errors import Refusal
+from quorate.engine.temporal_names import get_run_workflow_id
 from tests.fakes.machine import FakeHosts
 from tests.support.edited_inventory import OTHER_RECIPIENT, format_inventory
 from worker.daemon.inventory_reload import InventoryInForce

@@ -10,8 +10,8 @@ from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY
 from worker.inventory_file import Settings
 from worker.runtime.boot_unit import ENVIRONMENT_FILE, BootUnit
-from worker.runtime.daemon_service import find_owning_unit
-from worker.service.doctor.unattended import check_unattended
+from worker.runtime.daemon_status import find_owning_unit
+from worker.service.doctor.protection import check_unattended
 
 PROGRAM = "/usr/bin/python3"
 WEBHOOK = "notify: {webhooks: [{url: 'file:/hook'}]}\n"

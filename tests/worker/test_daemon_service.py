@@ -7,7 +7,7 @@ import pytest
 from tests.support.repository import ROOT
 from tests.support.split_inventory import write_cluster_file, write_main_file
 from worker.inventory_file import UnparsedSettings, load_settings
-from worker.runtime.daemon_service import find_owning_unit, may_start_daemon
+from worker.runtime.daemon_status import find_owning_unit, may_start_daemon
 
 SHIPPED = (ROOT / "deploy/quorate.service").read_text()
 

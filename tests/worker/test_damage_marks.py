@@ -12,7 +12,7 @@ from activities.engine.store_wrappers import StoreWrapper
 from activities.streams.checksums import drain_stream
 from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import ManifestBundle, load_manifests
-from quorate.errors import Corrupt, Denied, Unreachable
+from quorate.common.errors import Corrupt, Denied, Unreachable
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import BackupRun, filled_cluster

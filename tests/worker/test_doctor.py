@@ -9,13 +9,13 @@ from typing import cast
 
 import pytest
 
-from quorate.advice import NO_ADVICE, Advice
 from quorate.cluster.state import ClusterState
-from quorate.errors import NoAnswer
+from quorate.common.advice import NO_ADVICE, Advice
+from quorate.common.errors import NoAnswer
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import PodManifest
-from quorate.node.facts.static_pod_state import PodState
-from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.facts.static_pods import PodState
 from quorate.remote.command import Command, Node
 from tests.support.demo_cluster import LIVE, etcd_status, inventory, node
 from worker.inventory_file import Settings

@@ -8,14 +8,14 @@ import pytest
 import urllib3
 
 from activities.adapters.kube_api import KubeApi
-from quorate.errors import BadInput, Unreachable
+from quorate.common.errors import BadInput, Unreachable
 from quorate.inventory.parser import parse_inventory
-from quorate.kubernetes.readiness import describe_failed_checks
+from quorate.kubernetes.api_health import describe_failed_checks
 from tests.support.demo_cluster import INVENTORY, inventory
 from tests.support.repository import ROOT
 from worker.service.doctor.protection import check_key_files
-from worker.service.kit.wheels import list_pages
-from worker.service.page_index import read_page_index
+from worker.service.kit import list_pages
+from worker.service.pages import read_page_index
 
 CHECK_ID = re.compile(r'(?:DoctorCheck|run_check|build_warning|build_failure)\(\s*"([\w-]+)"')
 

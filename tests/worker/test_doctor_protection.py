@@ -16,7 +16,7 @@ from quorate.cluster.state import ClusterState
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY, etcd_status, inventory, node
 from tests.support.signing import SIGNING_KEY
-from worker.cli.views.doctor_junit import render_junit
+from worker.cli.views.doctor import render_junit
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, InventoryLine

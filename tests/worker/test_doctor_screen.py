@@ -5,18 +5,18 @@ from pathlib import Path
 
 import pytest
 
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from tests.support.demo_cluster import inventory
 from tests.support.sample_fleet import build_health
 from worker.cli.views.doctor import render_doctor_checks
-from worker.cli.views.format import ViewStyle
+from worker.cli.views.terminal import ViewStyle
 from worker.inventory_file import Settings
+from worker.service.diagnosis.cluster_health import summarize_health
+from worker.service.diagnosis.overview import Overview, ServerState
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
 from worker.service.doctor.diagnosis import check_usable, choose_next_command
 from worker.service.doctor.run import get_doctor_exit_code
-from worker.service.health.cluster_health import summarize_health
-from worker.service.health.overview import Overview, ServerState
 
 RAW_ERROR = "the connection was refused " * 20
 PASSED = [DoctorCheck("clock", f"node-{number}", ok=True, evidence="the clock is right") for number in range(40)]

@@ -8,17 +8,17 @@ import yaml
 
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.cluster.state import ClusterState
-from quorate.diagnosis.bundle_choice import diagnose_ca_key_choice
+from quorate.diagnosis.backups import diagnose_ca_key_choice
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.models import Cluster
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState
-from quorate.node.facts.stored_tool import StoredTool
 from tests.support.cluster_states import HEALTHY
 from tests.support.distribution_clusters import RECIPIENT, build_inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import change_state
-from worker.service.doctor.site_loss import check_site_loss
+from worker.service.doctor.protection import check_site_loss
 
 TOKEN = "/var/lib/rancher/k3s/server/token"
 STORED_TOOL = StoredTool("tools/etcdutl.zst", "etcdutl", "3.6.14", 1, "0" * 64, "0" * 64)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.inventory.parser import parse_inventory
-from quorate.runbook_table import list_runbooks
+from quorate.runbooks.table import list_runbooks
 from tests.support.documented_answers import documented_rows, undocumented
 from tests.support.documented_commands import FENCE, commands, every_flag, unknown_words
 from tests.support.interface import commands as every_command
@@ -15,10 +15,10 @@ from tests.support.interface import promised_answers
 from tests.support.released import SAMPLES, sample
 from tests.support.repository import ROOT
 from worker.service import defrag, preflight
-from worker.service.backups.verify import CheckedSnapshot
+from worker.service.backup.pull import CheckedSnapshot
 from worker.service.json import drills, plans, schedules
-from worker.service.kit.wheels import list_pages
-from worker.service.page_index import read_page_index
+from worker.service.kit import list_pages
+from worker.service.pages import read_page_index
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))
 INDEX = ROOT / "docs/README.md"

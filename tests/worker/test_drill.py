@@ -6,13 +6,25 @@ from pathlib import Path
 
 import pytest
 
-from quorate.converge import ActRun
+from quorate.admission.scheduled_runs import SCHEDULE_ACTOR
+from quorate.common.converge import ActRun
+from quorate.common.errors import BadInput, NoAnswer, Refusal
 from quorate.drill.authorization import build_drill_request
-from quorate.drill.checks import check_files_unchanged, check_operation_outcome
 from quorate.drill.coverage import DrillRun, list_drill_coverage
-from quorate.drill.fault_effects import FaultObservation, find_stop_condition
-from quorate.drill.fault_effects import run_fault_checks as watching
-from quorate.drill.steady_state import ClusterReadings, explain_uncompared
+from quorate.drill.faults import REPLACED_FILE_NOTE, HiddenFiles, NetworkCut, StoppedProcess
+from quorate.drill.prove import ProveResult, describe_unserved
+from quorate.drill.runbook import (
+    ApiServerFiles,
+    DataLoss,
+    DrillObservations,
+    DrillRequest,
+    DrillResult,
+    DrillSituation,
+    MemberState,
+)
+from quorate.drill.scenario import Fault, Proven
+from quorate.drill.steady_state import ClusterReadings, FaultObservation, explain_uncompared, find_stop_condition
+from quorate.drill.steady_state import run_fault_checks as watching
 from quorate.drill.steady_state import run_steady_checks as steadiness
 from quorate.drill.targets import (
     build_fault_input,
@@ -22,28 +34,14 @@ from quorate.drill.targets import (
     select_api_files,
     select_steady_checks,
 )
-from quorate.drill.verdict import build_drill_result
+from quorate.drill.verdict import build_drill_result, check_files_unchanged, check_operation_outcome
 from quorate.engine.operation import OperationResult
 from quorate.engine.recovery_times import Check, CreatedResource, OutageGap, ProbeResult, ProbeTries
-from quorate.errors import BadInput, NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, HashKV
 from quorate.inventory.models import Inventory
 from quorate.inventory.parser import parse_inventory
 from quorate.node.supervision.systemd import SystemdUnit
-from quorate.runbook import DrillVerdict, Outcome
-from quorate.runbooks.drill import (
-    ApiServerFiles,
-    DataLoss,
-    DrillObservations,
-    DrillRequest,
-    DrillResult,
-    DrillSituation,
-    MemberState,
-)
-from quorate.runbooks.prove import ProveResult, describe_unserved
-from quorate.scenario.fault import REPLACED_FILE_NOTE, HiddenFiles, NetworkCut, StoppedProcess
-from quorate.scenario.fields import Fault, Proven
-from quorate.schedule.due_runs import SCHEDULE_ACTOR
+from quorate.runbooks.row import DrillVerdict, Outcome
 from tests.support.drill_workflow import INVENTORY_TEXT, INVENTORY_WITH_DRILLS
 from worker.scenarios import find_scenario
 

@@ -12,13 +12,13 @@ import pytest
 
 from activities.adapters.local.check_commands import FIXED_PATH, OUTPUT_BYTES_MAX, run_check_command
 from activities.adapters.local.local_secrets import LocalSecrets
+from quorate.common.errors import BadInput, Refusal
 from quorate.drill.authorization import build_drill_request
 from quorate.drill.own_checks import OwnChecks, find_stop_reason, judge_watched_checks
+from quorate.drill.scenario import parse_scenario
 from quorate.engine.recovery_times import OutageGap, ProbeResult, ProbeTries
-from quorate.errors import BadInput, Refusal
 from quorate.inventory.drill_policy import OwnCheck
 from quorate.inventory.parser import parse_inventory
-from quorate.scenario.fields import parse_scenario
 from tests.support.drill_workflow import INVENTORY_WITH_SANDBOX, LEADER_FAILOVER
 from tests.support.e2e.drills import SHORT_SCENARIO
 from tests.support.in_process_cli import InProcessCli

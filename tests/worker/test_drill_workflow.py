@@ -10,14 +10,14 @@ from temporalio.client import WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import WorkflowEnvironment
 
-from quorate.advice import advise
-from quorate.engine.recovery_times import ProbeTries
-from quorate.errors import CommandFailed, Refusal
-from quorate.runbooks.drill import (
+from quorate.common.advice import advise
+from quorate.common.errors import CommandFailed, Refusal
+from quorate.drill.runbook import (
     DataLoss,
     DrillVerdict,
 )
-from quorate.scenario.fields import Fault, Limits, Stops
+from quorate.drill.scenario import Fault, Limits, Stops
+from quorate.engine.recovery_times import ProbeTries
 from tests.support.drill_workflow import (
     CONTROL_PLANE_LOSS,
     HINT,

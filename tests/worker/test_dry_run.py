@@ -13,11 +13,11 @@ from tests.support.documented_commands import root
 from tests.support.drill_workflow import drill_request
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.interface import commands
-from worker.cli.adopt import show_adoption
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import OutputForm
+from worker.cli.steering import show_adoption
 from worker.cli.views.drills import render_drill_plan
-from worker.cli.views.format import TextColours
+from worker.cli.views.terminal import TextColours
 from worker.scenarios import list_shipped_scenarios, read_scenario
 
 PLANNED = (

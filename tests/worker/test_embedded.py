@@ -12,14 +12,13 @@ import pytest
 from temporalio.client import WorkflowExecutionStatus
 
 from quorate.backup.recovery_kit import TEMPORAL_PACKAGE
-from quorate.errors import BadInput, NoDaemon
+from quorate.common.errors import BadInput, NoDaemon
 from tests.support.demo_cluster import INVENTORY
 from tests.support.loaded_modules import list_loaded_modules
 from tests.support.repository import ROOT
 from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.server_connection import connect_to_server
-from worker.inventory_file import Settings, load_settings
-from worker.inventory_versions import WatchedFiles
+from worker.inventory_file import Settings, WatchedFiles, load_settings
 from worker.runtime import daemon_status
 from worker.runtime.inventory_status import APPLIED, InventoryStatus, write_inventory_status
 from worker.runtime.namespace_ownership import prepare_ownership

@@ -4,7 +4,7 @@ import platform
 
 import pytest
 
-from quorate.errors import BadInput, Corrupt, Unreachable
+from quorate.common.errors import BadInput, Corrupt, Unreachable
 from quorate.etcd import published_release
 from quorate.etcd.published_release import PublishedArchive, ReleaseSource
 from quorate.remote.command import Ticket

@@ -7,11 +7,11 @@ import pytest
 import typer
 
 from quorate.backup.catalogue import BackupIndex
-from quorate.kubernetes.namespace_contents import ObjectRemark
+from quorate.kubernetes.skipped_objects import ObjectRemark
 from tests.support.manifests import manifest
 from worker.cli.common.context import CliContext
-from worker.cli.snapshots_extract import advise_same_command, extract
-from worker.service.backups.extract import advise_older_backup, format_remarks
+from worker.cli.snapshots_contents import advise_same_command, extract
+from worker.service.backup.extract import advise_older_backup, format_remarks
 
 OLD, NEW = manifest(800), manifest(900)
 SHELF = BackupIndex((OLD, NEW), {})

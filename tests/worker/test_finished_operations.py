@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
+from quorate.common.errors import Refusal
+from quorate.drill.runbook import DrillResult
 from quorate.engine.recovery_times import Check
-from quorate.errors import Refusal
-from quorate.runbook import DrillVerdict
-from quorate.runbooks.drill import DrillResult
+from quorate.runbooks.row import DrillVerdict
 from tests.support.demo_cluster import INVENTORY
 from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext

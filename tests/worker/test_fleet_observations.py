@@ -6,12 +6,12 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex
 from quorate.backup.marks import MarkState
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.member_polls import fingerprint_members
-from quorate.errors import NoAnswer
+from quorate.diagnosis.polled_outages import fingerprint_members
 from quorate.etcd.data_loss import LossEstimate, WriteLoss
 from tests.support.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST
 from tests.support.demo_cluster import etcd_status

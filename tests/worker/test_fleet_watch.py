@@ -12,9 +12,9 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from quorate.advice import advise
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.finding import Finding
-from quorate.errors import NoAnswer
 from quorate.monitoring.metrics import RunOutcome
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.in_process_cli import InProcessCli
@@ -28,27 +28,26 @@ from tests.support.sample_fleet import (
 )
 from tests.support.waiting import wait_until
 from tests.support.watched_fleet import build_backup_index, build_healthy_watch, open_port, write_fleet_inventory
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.status import render_overview
+from worker.cli.views.terminal import ViewStyle
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.monitoring.fleet_observations import reduce_survey
-from worker.daemon.monitoring.fleet_publisher import FleetPublisher
+from worker.daemon.monitoring.fleet_watch import FleetPublisher
 from worker.daemon.monitoring.schedule_watch import UNCHANGED_S, ScheduleFindings
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import RESTART_ADVICE, lock_state_directory, write_status
 from worker.runtime.inventory_status import InventoryStatus, write_inventory_status
-from worker.service.health.cluster_summary import ClusterSummary
-from worker.service.health.fleet import NO_FILTER
-from worker.service.health.fleet_file import (
+from worker.service.diagnosis.cluster_summary import ClusterSummary
+from worker.service.diagnosis.fleet import NO_FILTER
+from worker.service.diagnosis.fleet_file import (
     FLEET_FILE,
     read_overview_without_parsing,
     read_published_overview,
     write_fleet_file,
 )
-from worker.service.health.fresh_overview import build_overview
-from worker.service.health.overview import ServerState, build_fleet_overview
-from worker.service.json.health import read_recent_inspection
-from worker.service.json.overview import build_status_answer
+from worker.service.diagnosis.fresh_overview import build_overview
+from worker.service.diagnosis.overview import ServerState, build_fleet_overview
+from worker.service.json.overview import build_status_answer, read_recent_inspection
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.schedules.schedule_status import ScheduleStatus
 
@@ -258,7 +257,7 @@ def test_large_fleet_fits_one_screen_with_the_worst_first():
 
 
 def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli, watch, monkeypatch):
-    monkeypatch.setattr("worker.service.json.health.SURVEY_WAIT_S", 60)
+    monkeypatch.setattr("worker.service.json.overview.SURVEY_WAIT_S", 60)
     watch.follow_inventory()
     shown = asyncio.run(read_recent_inspection(watch, "c11")).to_json()
     _, inspected = cli.json("inspect", "c11")

@@ -10,13 +10,13 @@ from statistics import median
 import pytest
 
 from quorate.backup.encryption_consent import UNENCRYPTED_LINE
-from quorate.errors import Denied
+from quorate.common.errors import Denied
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.edited_inventory import format_inventory
 from tests.support.etcd_processes import run_etcd
 from tests.support.etcd_writer import EtcdWriter
 from tests.support.waiting import wait_until
-from worker.daemon.continuous.followers import run_followers
+from worker.daemon.continuous import run_followers
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 

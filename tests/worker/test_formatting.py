@@ -1,11 +1,9 @@
 import pytest
 
+from quorate.common.quantities import format_seconds, format_size
 from quorate.engine.operation import OperationProgress, StepRecord
-from quorate.text.quantities import format_seconds, format_size
-from worker.cli.views.format import TextColours
-from worker.cli.views.step_tree import OperationView, render_step_tree
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import prepare_for_terminal
+from worker.cli.views.progress import OperationView, render_step_tree
+from worker.cli.views.terminal import TextColours, format_table, prepare_for_terminal
 from worker.service.operations.open_operation import parse_byte_count
 from worker.service.text.steps import PlaceActivity
 

@@ -12,7 +12,7 @@ from worker.runtime.temporal_server import find_free_port, is_port_open, reserve
 # Prints the port that it gets. With an argument, that port is the only candidate.
 CHOOSE_PORT = """
 import sys
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
 from worker.runtime import temporal_server
 
 if sys.argv[1:]:

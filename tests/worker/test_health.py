@@ -8,7 +8,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
 from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
 from worker.daemon.process.health import DaemonReadiness, poll_temporal
 

@@ -6,19 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.common.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation import OperationResult
 from quorate.engine.recovery_option import build_restore_option
+from quorate.etcd.consistency_checks import describe_hashes
 from quorate.etcd.data_loss import RestoreSource, WriteLoss
-from quorate.etcd.hash_comparison import describe_hashes
 from quorate.etcd.members import HashKV
 from quorate.node.facts.probe import NodeState, UnitState
-from quorate.runbook import Outcome
-from quorate.runbooks.restore import build_backup_source
+from quorate.restore.runbook import build_backup_source
+from quorate.runbooks.row import Outcome
 from tests.support.cluster_states import HEALTHY
 from tests.support.command_lines import cluster_with_api_servers
 from tests.support.demo_cluster import etcd_status
@@ -29,12 +29,12 @@ from worker.__main__ import run_command_line
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import print_result
 from worker.cli.views.findings import render_recovery_options
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.results import render_result_details
 from worker.cli.views.status import render_overview
-from worker.service.health.cluster_health import ClusterHealth, mark_running_claim, summarize_health
-from worker.service.health.overview import Overview, ServerState
-from worker.service.page_index import BACKUP_OUTCOMES
+from worker.cli.views.terminal import ViewStyle
+from worker.service.diagnosis.cluster_health import ClusterHealth, mark_running_claim, summarize_health
+from worker.service.diagnosis.overview import Overview, ServerState
+from worker.service.pages import BACKUP_OUTCOMES
 from worker.service.text.results import list_result_facts, summarize_operation
 
 HERE = CliContext()

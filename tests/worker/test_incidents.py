@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from quorate.advice import Advice
-from quorate.errors import Unreachable
-from quorate.monitoring.obstacles import BackupObstacle
-from quorate.operation_ids import format_operation_id
+from quorate.common.advice import Advice
+from quorate.common.errors import Unreachable
+from quorate.common.operation_ids import format_operation_id
+from quorate.monitoring.notifications import BackupObstacle
 from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster, UnreachableStores
 from tests.support.webhook_server import WebhookServer, run_webhook_server
 from worker.runtime.inventory_status import APPLIED, BROKEN, InventoryStatus, write_inventory_status

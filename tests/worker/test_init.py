@@ -8,20 +8,20 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from quorate.discovery.credential_files import DraftValue
-from quorate.discovery.inventory_draft import draft_inventory
-from quorate.errors import BadInput, Detached
+from quorate.cluster.discovery.credential_files import DraftValue
+from quorate.cluster.discovery.inventory_draft import draft_inventory
+from quorate.common.errors import BadInput, Detached
 from quorate.remote.known_hosts import HostKey
 from tests.fakes.sshd import Sshd, sshd
 from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
 from tests.support.visited_nodes import visited_node
 from worker.__main__ import run_command_line
-from worker.cli.common.init_questions import TerminalDialog
+from worker.cli.common.questions import TerminalDialog
+from worker.service.setup.access import ask_about_host_keys
 from worker.service.setup.discovery import InitOptions, build_draft_input, format_content
 from worker.service.setup.etcd_user import read_etcd_user
 from worker.service.setup.files import create_readable_file, write_secret_files
-from worker.service.setup.host_keys import ask_about_host_keys
 
 pytestmark = pytest.mark.slow
 

@@ -6,17 +6,17 @@ from dataclasses import replace
 import pytest
 
 from quorate.backup.catalogue import ManifestBundle
-from quorate.discovery.backup_settings import build_bundle_entries
-from quorate.discovery.installation import build_installation
-from quorate.discovery.node_survey import VisitedNode
-from quorate.errors import BadInput
+from quorate.cluster.discovery.backup_settings import build_bundle_entries
+from quorate.cluster.discovery.installation import build_installation
+from quorate.cluster.discovery.node_survey import VisitedNode
+from quorate.common.errors import BadInput
 from quorate.inventory.distributions import DISTRIBUTION_BY_ID
 from quorate.inventory.writer import format_inventory
 from quorate.node.facts.probe import NodeState
 from tests.support.manifests import manifest
 from tests.support.visited_nodes import visited_node
-from worker.cli.common.init_questions import TerminalDialog
-from worker.service.setup.ca_keys import QUESTION, choose_ca_keys
+from worker.cli.common.questions import TerminalDialog
+from worker.service.setup.keys import QUESTION, choose_ca_keys
 
 NODES = (visited_node("a", answers="a"),)
 K3S_NODES = (replace(VisitedNode("a", NodeState()), installed=build_installation(DISTRIBUTION_BY_ID["k3s"])),)

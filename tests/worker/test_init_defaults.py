@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.discovery.backup_settings import Protection
-from quorate.discovery.credential_files import DraftValue, build_tls_values
-from quorate.discovery.inventory_draft import DraftInput, draft_inventory
-from quorate.errors import BadInput
+from quorate.cluster.discovery.backup_settings import Protection
+from quorate.cluster.discovery.credential_files import DraftValue, build_tls_values
+from quorate.cluster.discovery.inventory_draft import DraftInput, draft_inventory
+from quorate.common.errors import BadInput
 from quorate.inventory.stores import Store
 from tests.support.demo_cluster import SSH
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, RECIPIENT

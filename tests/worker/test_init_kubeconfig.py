@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.discovery.credential_files import lacks_kubeconfig
-from quorate.discovery.node_survey import ADMIN_KUBECONFIG
+from quorate.cluster.discovery.credential_files import lacks_kubeconfig
+from quorate.cluster.discovery.node_survey import ADMIN_KUBECONFIG
 from quorate.kubernetes.kubeconfig import parse_kubeconfig
 from tests.support.in_process_cli import Capture
 from tests.support.visited_nodes import KeptProgram, etcd_flags, visited_node
-from worker.cli.common.init_questions import TerminalDialog
-from worker.service.setup.kubeconfig import ask_for_kubeconfig
+from worker.cli.common.questions import TerminalDialog
+from worker.service.setup.discovery import ask_for_kubeconfig
 
 OURS, THEIRS = (
     f"-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n" for body in ("b3Vycw==", "dGhlaXJz")

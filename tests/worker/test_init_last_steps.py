@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY
-from worker.service.setup.git_ignore import add_to_git_ignore
-from worker.service.setup.webhook import add_webhook, parse_webhook
+from worker.service.setup.findings import add_to_git_ignore
+from worker.service.setup.options import add_webhook, parse_webhook
 
 
 @pytest.mark.parametrize(

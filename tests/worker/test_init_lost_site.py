@@ -5,15 +5,15 @@ from typing import Any
 
 import pytest
 
-from activities.site.site_survey import accepts_connection
+from activities.restore.site.survey import accepts_connection
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.diagnosis.rules import collect_findings
-from quorate.errors import NoAnswer
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, PathState
-from quorate.site.new_entry import move_urls
+from quorate.restore.site.new_entry import move_urls
 from tests.support.lost_site import NEW, build_entry
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import change_state

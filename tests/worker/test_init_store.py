@@ -9,18 +9,18 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from activities.adapters.crypto.signing_key import Ed25519SigningKey, load_signing_key
+from activities.adapters.crypto.signatures import Ed25519SigningKey, load_signing_key
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.catalogue import Encryption
-from quorate.backup.manifest_signature import sign_manifest
-from quorate.backup.restore_tools import NodeTool
-from quorate.discovery.credential_files import DraftValue
-from quorate.discovery.inventory_draft import draft_inventory
-from quorate.errors import BadInput, Denied
+from quorate.backup.programs import NodeTool
+from quorate.backup.signatures import sign_manifest
+from quorate.cluster.discovery.credential_files import DraftValue
+from quorate.cluster.discovery.inventory_draft import draft_inventory
+from quorate.common.errors import BadInput, Denied
+from quorate.common.ssh_signatures import format_fingerprint
 from quorate.inventory.writer import format_inventory
 from quorate.remote.known_hosts import HostKey
-from quorate.ssh_signatures import format_fingerprint
 from tests.fakes.sshd import sshd
 from tests.support.demo_cluster import SSH
 from tests.support.in_process_cli import Capture
@@ -29,7 +29,7 @@ from tests.support.signing import FOREIGN_KEY, SIGNING_KEY, strip_signature
 from tests.support.terminal_session import run_on_terminal
 from tests.support.visited_nodes import visited_node
 from worker.__main__ import run_command_line
-from worker.cli.common.init_questions import TerminalDialog
+from worker.cli.common.questions import TerminalDialog
 from worker.service.setup.discovery import InitOptions, add_local_store, build_draft_input
 from worker.service.setup.files import replace_inventory, write_secret_files
 from worker.service.setup.findings import describe_newer_backups

@@ -11,12 +11,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from quorate.sandbox.api_server import ApiAnswer
+from quorate.drill.sandbox.api_server import ApiAnswer
 from tests.support.repository import ROOT
 from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
 from worker.daemon.process.health import DaemonReadiness
 from worker.runtime import limited_server
-from worker.service.backups.read_only_api import serve_read_only_api
+from worker.service.backup.browse import serve_read_only_api
 
 DEADLINE_S = 120
 ANSWERS = {

@@ -6,29 +6,27 @@ from typing import Any
 
 import pytest
 
-from quorate.advice import advise
 from quorate.cluster.state import ClusterState
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer, NoDaemon, QuorateError, StillRunning, Unreachable
+from quorate.common.quantities import format_short_duration
 from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import collect_advice, collect_findings
-from quorate.errors import NoAnswer, NoDaemon, QuorateError, StillRunning, Unreachable
 from quorate.etcd.latencies import ClusterVitals, MemberLatencies
 from quorate.etcd.members import ListedMember
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.probe import NodeState, UnitState
-from quorate.text.quantities import format_short_duration
 from tests.support.command_lines import API_SERVER_UNIT, cluster_with_api_servers, node_with_flags
 from tests.support.demo_cluster import LIVE, etcd_status
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.state_changes import build_state, change_state
 from worker.cli.common.context import CliContext
-from worker.cli.views.format import TextColours, ViewStyle, wrap_text
-from worker.cli.views.inspect import render_cluster
-from worker.cli.views.status import render_overview
-from worker.cli.views.terminal import measure_text, prepare_for_terminal
-from worker.service.health.cluster_health import ClusterHealth, summarize_health
-from worker.service.health.overview import Overview, ServerState
-from worker.service.json.health import build_inspection_answer
+from worker.cli.views.status import render_cluster, render_overview
+from worker.cli.views.terminal import TextColours, ViewStyle, measure_text, prepare_for_terminal, wrap_text
+from worker.service.diagnosis.cluster_health import ClusterHealth, summarize_health
+from worker.service.diagnosis.overview import Overview, ServerState
+from worker.service.json.overview import build_inspection_answer
 
 GIB, MIB = 2**30, 2**20
 HERE = CliContext()

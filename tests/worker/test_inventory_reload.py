@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from quorate.errors import BadInput
-from quorate.restore.removed_members import RemovedMember
+from quorate.common.errors import BadInput
+from quorate.restore.former_members import RemovedMember
 from tests.support.edited_inventory import KIM, OTHER_RECIPIENT, RECIPIENT, format_inventory
 from tests.support.rolling_states import entry, url
 from tests.support.waiting import wait_until

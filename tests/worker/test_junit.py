@@ -2,8 +2,8 @@
 
 from xml.etree import ElementTree as ET
 
-from quorate.advice import Advice
-from worker.cli.views.doctor_junit import render_junit
+from quorate.common.advice import Advice
+from worker.cli.views.doctor import render_junit
 from worker.service.doctor.check import DoctorCheck
 
 

@@ -8,16 +8,16 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import BadInput, NoAnswer
+from quorate.common.operation_ids import format_operation_id
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.kept_data import RecordedNode, build_former_node_finding, decide_old_paths, has_left
 from quorate.diagnosis.rules import collect_findings
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.record_layout import CLUSTER_FILE
-from quorate.errors import BadInput, NoAnswer
 from quorate.node.facts.probe import DirectoryState, NodeState
-from quorate.operation_ids import format_operation_id
 from quorate.rolling.membership_gates import MembershipContext
-from quorate.runbooks.scale import plan_scale
+from quorate.rolling.scale import plan_scale
 from tests.support.cluster_states import DATABASE_PATHS, NO_ANSWER
 from tests.support.demo_cluster import LIVE
 from tests.support.edited_inventory import format_inventory

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 import zstandard
 
+from quorate.backup.programs import ToolManifest
 from quorate.backup.recovery_kit import (
     KIT_CONTENTS_FILE,
     CurrentKitState,
@@ -24,8 +25,7 @@ from quorate.backup.recovery_kit import (
     compare_kit,
     list_secret_references,
 )
-from quorate.backup.restore_tools import ToolManifest
-from quorate.errors import BadInput, Corrupt
+from quorate.common.errors import BadInput, Corrupt
 from quorate.inventory.parser import parse_inventory
 from tests.support.demo_cluster import INVENTORY
 from tests.support.manifests import BACKUP_TIME
@@ -33,8 +33,7 @@ from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.kit.archive import export_kit, list_kept_tools, open_kit
-from worker.service.kit.wheels import PACKAGES, build_wheel
+from worker.service.kit import PACKAGES, build_wheel, export_kit, list_kept_tools, open_kit
 
 pytestmark = pytest.mark.server  # slow: each packs all that is installed
 DAY_S = 86400.0

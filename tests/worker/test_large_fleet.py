@@ -17,11 +17,11 @@ import pytest
 from temporalio import activity
 from temporalio.common import RawValue
 
-from activities.backup.preflight import PreflightActivities
-from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
+from activities.backup.scheduled_run import PreflightActivities
+from quorate.common.operation_ids import format_operation_id
+from quorate.engine.temporal_names import get_run_workflow_id
+from quorate.inventory.daemon_settings import LARGE_FLEET_ABOVE
 from quorate.monitoring.metrics import MetricSample, sample_active_operations
-from quorate.operation_ids import format_operation_id
-from quorate.schedule.temporal_names import get_run_workflow_id
 from tests.support.daemon_metrics import (
     MetricsExporter,
     MonitoredCluster,
@@ -38,11 +38,11 @@ from worker.daemon.monitoring.metrics_server import serve_metrics
 from worker.daemon.monitoring.monitor import DaemonMonitor
 from worker.daemon.monitoring.pacing import DEFAULT_PACING, get_pacing
 from worker.daemon.monitoring.periodic_checks import THREADS, PeriodicCheck
-from worker.daemon.monitoring.record_summary import RecordSummary, update_summary
+from worker.daemon.monitoring.records import RecordSummary, update_summary
 from worker.daemon.monitoring.schedule_watch import UNCHANGED_AT_ONCE, ScheduleWatch
-from worker.daemon.process.machine_checks import raise_descriptor_limit
+from worker.daemon.process.health import raise_descriptor_limit
 from worker.daemon.temporal.schedules import reconcile_schedules
-from worker.runtime.first_backup_status import read_first_backups
+from worker.runtime.daemon_status import read_first_backups
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring

@@ -8,11 +8,11 @@ import pytest
 
 from activities.adapters.local.credential_files import LocalCredentialFiles
 from activities.user_files import FILE_BYTES_MAX
-from quorate.errors import Denied
+from quorate.common.errors import Denied
 from tests.support.edited_inventory import format_inventory
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.kit.archive import export_kit
+from worker.service.kit import export_kit
 
 
 @pytest.fixture

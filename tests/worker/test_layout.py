@@ -1,4 +1,4 @@
-"""`worker/cli/` has one file a command, and services leave the terminal and the process to their callers.
+"""`worker/cli/` has only commands, and services leave the terminal and the process to their callers.
 
 `worker/service/ruff.toml` has the other rules for services.
 """

@@ -9,8 +9,8 @@ from temporalio.client import Client
 from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.testing import WorkflowEnvironment
 
-from quorate.errors import Busy, Unreachable
-from quorate.schedule.temporal_names import ServerNames
+from quorate.common.errors import Busy, Unreachable
+from quorate.engine.temporal_names import ServerNames
 from worker.daemon.temporal.leadership import LEASE_S, DaemonLeadership, DaemonLease, read_boot_clock_s, run_candidate
 from workflows.active_daemon import HEARTBEAT_TIMEOUT
 

@@ -7,16 +7,16 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from quorate.audit import canonical_json
-from quorate.cluster.left_out_members import LeftOutMember
-from quorate.errors import Unreachable
+from quorate.cluster.outside_members import LeftOutMember
+from quorate.common.audit import canonical_json
+from quorate.common.errors import Unreachable
 from quorate.etcd.members import EtcdTarget, ListedMember
 from tests.fakes.machine import FakeHosts
 from tests.support.daemon_metrics import MonitoredCluster
 from tests.support.demo_cluster import etcd_status
 from tests.support.operations_on_fakes import machine_without_scheduler
 from tests.support.waiting import wait_until
-from worker.state.left_out_records import LeftOutRecords
+from worker.state.recorded_nodes import LeftOutRecords
 
 FIRST, SECOND = "restore-01M8MTFAYM5RFTMDZ3GRPBQR92", "restore-01M9MTFAYM5RFTMDZ3GRPBQR92"
 REPLACED = "replace-member-01M9MTFAYM5RFTMDZ3GRPBQR92"

@@ -7,7 +7,7 @@ from quorate.engine.operation import OperationProgress, StepRecord
 from tests.support.sample_fleet import build_open_operation
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import LineDisplay
-from worker.cli.views.long_steps import LongSteps
+from worker.cli.views.progress import LongSteps
 
 RUNNING = StepRecord("stage", "a", "running")
 DONE = replace(RUNNING, state="done", duration_s=2.0)

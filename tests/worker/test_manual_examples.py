@@ -2,9 +2,9 @@
 
 import re
 
+from quorate.common.released_strings import reword_step_title
 from quorate.inventory.parser import parse_inventory
-from quorate.runbooks.restore import RESTORE_STEPS
-from quorate.text.released_strings import reword_step_title
+from quorate.restore.runbook import RESTORE_STEPS
 from tests.support.repository import ROOT
 
 DIAGRAM_STEP = re.compile(r'^ +(\w+)\["(.+)"\]$', re.MULTILINE)

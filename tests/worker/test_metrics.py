@@ -26,8 +26,8 @@ from deploy.lab.pki import create_authority
 from deploy.lab.process import poll_until
 from quorate.backup.catalogue import MANIFEST_FILE, join_key
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.common.errors import BadInput, Unreachable
 from quorate.engine.operation_records import RecordFile
-from quorate.errors import BadInput, Unreachable
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.machines import Kubernetes
 from quorate.inventory.parser import parse_inventory

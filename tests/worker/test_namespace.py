@@ -6,15 +6,15 @@ import pytest
 from temporalio import workflow
 from temporalio.client import Client
 
-from quorate.errors import Busy, Refusal
-from quorate.inventory.parser import parse_inventory
-from quorate.schedule.temporal_names import (
+from quorate.common.errors import Busy, Refusal
+from quorate.engine.temporal_names import (
     ServerNames,
     get_run_workflow_id,
     get_run_workflow_type,
     parse_schedule_cluster,
     parse_schedule_task,
 )
+from quorate.inventory.parser import parse_inventory
 from tests.support.daemon_workers import wait_for_answer
 from tests.support.demo_cluster import INVENTORY
 from tests.support.temporal_worker import build_worker

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from activities.adapters.webhooks import HttpWebhooks
+from activities.adapters.http import HttpWebhooks
+from quorate.common.errors import BadInput, Denied, Failed, QuorateError, Unreachable
 from quorate.engine.operation import AwaitedApproval, Hold
 from quorate.engine.plan import HoldChoice
-from quorate.errors import BadInput, Denied, Failed, QuorateError, Unreachable
 from quorate.inventory.parser import parse_inventory
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.notifications import (
@@ -26,7 +26,7 @@ from quorate.monitoring.notifications import (
     build_hold_notification,
     build_run_notifications,
 )
-from quorate.runbook import DrillVerdict
+from quorate.runbooks.row import DrillVerdict
 from tests.support.daemon_metrics import MetricsExporter, MonitoredCluster
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_reports import drill_result

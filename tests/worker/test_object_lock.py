@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import BadInput, Denied
+from quorate.common.errors import BadInput, Denied
 from quorate.inventory.backup_policy import Lock
 from quorate.inventory.parser import parse_inventory
 from tests.fakes.store import MemoryStore

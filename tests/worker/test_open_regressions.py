@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.comparison.descriptions import Regression
-from quorate.comparison.observations import NODE_KINDS, RUNNING, STARTING, STOPPED, Gap, Kind, Look
+from quorate.cluster.comparison.observations import NODE_KINDS, RUNNING, STARTING, STOPPED, Gap, Kind, Look
+from quorate.cluster.comparison.regressions import Regression
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
 from quorate.engine.operation import OperationResult
@@ -17,9 +17,9 @@ from tests.support.cluster_states import HEALTHY
 from tests.support.demo_cluster import inventory
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.restore_on_fakes import FakeComparison
-from worker.daemon.monitoring.late_start_watch import build_late_start_notification
-from worker.runtime.open_regressions import close_mended, review_regressions, select_due
-from worker.state.regression_records import RegressionRecords
+from worker.daemon.monitoring.notifier import build_late_start_notification
+from worker.runtime.aftermath import close_mended, review_regressions, select_due
+from worker.state.recorded_facts import RegressionRecords
 
 OPERATION = "restore-01M8MTFAYM5RFTMDZ3GRPBQR92"
 EXPORTER = Regression(Kind.UNIT, "a", "exporter.service", RUNNING, STOPPED, "a: it is stopped", "ssh a start it")

@@ -8,17 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from quorate.audit import canonical_json, find_requester
+from quorate.common.audit import canonical_json, find_requester
+from quorate.common.operation_ids import format_operation_id
+from quorate.common.ssh_signatures import Signer
 from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress, StepRecord
 from quorate.engine.plan import HoldChoice
-from quorate.operation_ids import format_operation_id
-from quorate.ssh_signatures import Signer
 from tests.support.console import make_public_passkey
 from tests.support.sample_fleet import build_open_operation
 from worker.cli.common.follow import TreeDisplay
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.open_operation import format_waiting
 from worker.cli.views.operations_list import format_operation_cells
+from worker.cli.views.terminal import ViewStyle
 from worker.runtime.operation_status import ActivityStatus
 from worker.runtime.operations_client import OperationRun, OperationStatus
 from worker.service.json.operations import build_operation_rows

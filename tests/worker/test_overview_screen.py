@@ -4,21 +4,21 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.advice import advise
 from quorate.cluster.data_source import name_member_source
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer, NoDaemon
 from quorate.diagnosis.advisor import DaemonPresence
 from quorate.diagnosis.daemon_absence import add_missing_daemon
 from quorate.engine.recovery_option import build_restore_option
-from quorate.errors import NoAnswer, NoDaemon
-from quorate.inventory.people import Approval
+from quorate.inventory.policies import Approval
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.demo_cluster import inventory
 from tests.support.sample_fleet import build_health
-from worker.cli.views.format import ViewStyle
+from worker.cli.views.findings import render_ways
 from worker.cli.views.status import render_overview
-from worker.cli.views.ways_table import render_ways
-from worker.service.health.cluster_health import summarize_health
-from worker.service.health.overview import Overview, ServerState
+from worker.cli.views.terminal import ViewStyle
+from worker.service.diagnosis.cluster_health import summarize_health
+from worker.service.diagnosis.overview import Overview, ServerState
 from worker.service.installation_advice import fit_to_installation
 
 RAW_ERROR = "a (10.0.0.1:22) did not answer within 10 s"

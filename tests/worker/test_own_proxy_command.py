@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import Denied, Unreachable
+from quorate.common.errors import Denied, Unreachable
 from quorate.remote.command import build_node
 from tests.support.edited_inventory import format_inventory
 from worker.inventory_file import load_settings

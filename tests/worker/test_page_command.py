@@ -8,14 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.text.released_strings import RETIRED_GATE_IDS
+from quorate.common.released_strings import RETIRED_GATE_IDS
 from tests.support.page_ids import list_findings, list_gates
 from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
 from worker.cli.views.page import CODE_BLOCK, render_page, render_part
-from worker.service.kit.wheels import list_pages
-from worker.service.page_files import LINK, split_pages
-from worker.service.page_index import PagePart, read_page_index
+from worker.service.kit import list_pages
+from worker.service.pages import LINK, PagePart, read_page_index, split_pages
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from worker.runtime.concurrent_queries import AT_ONCE, query_few_at_once
+from worker.runtime.temporal_connection import AT_ONCE, query_few_at_once
 
 
 async def test_many_requests_run_in_limited_parallel_and_keep_order() -> None:

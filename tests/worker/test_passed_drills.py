@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from worker.state.operation_record import CLUSTER_FILE
-from worker.state.passed_drills import list_drilled_clusters
+from worker.state.recorded_facts import list_drilled_clusters
 
 
 def test_failed_damaged_and_sandbox_drills_do_not_count(tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
 from tests.support.waiting import wait_until
 from worker.daemon.monitoring.periodic_checks import PER_TARGET, THREADS, CheckPool, PeriodicCheck, start_thread
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.operations_on_fakes import OperationsOnFakes
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan import render_plan
+from worker.cli.views.terminal import ViewStyle
 
 STOPPED_FOR_GOOD = "cannot start until `quorate thaw`"
 

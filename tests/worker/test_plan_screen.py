@@ -12,17 +12,17 @@ from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.recovery_option import NO_LOSS, RecoveryOption
 from quorate.engine.undeletion import Omission, Untouched
-from quorate.runbook_table import list_runbooks
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
+from quorate.runbooks.table import list_runbooks
 from tests.support.cluster_states import QUORUM_LOST
 from tests.support.manifests import manifest
 from tests.support.recorded_plans import find_plan
 from tests.support.released import HISTORIES, RELEASED, read_json
 from tests.support.restore_request import restore_request
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan import render_plan
-from worker.service.text.phases import list_phases
+from worker.cli.views.terminal import ViewStyle
 from worker.service.text.plan_summary import summarize_plan
+from worker.service.text.steps import list_phases
 
 FORMER_HISTORIES = RELEASED / "0.4.0" / "histories"
 QUESTION_ROWS = 2

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.claims import planned
-from worker.cli.views.plan_details import format_steps
+from worker.cli.views.plan import format_steps
 
 pytestmark = pytest.mark.slow
 

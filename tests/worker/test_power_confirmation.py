@@ -7,11 +7,11 @@ import pytest
 
 from quorate.cluster.power import parse_power_claims
 from quorate.cluster.state import ClusterState
+from quorate.common.errors import BadInput
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
-from quorate.errors import BadInput
 from quorate.restore.gates import list_restore_gates
-from quorate.runbooks.restore import plan_restore
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import etcd_status, inventory
 from tests.support.request_changes import change_request
 from tests.support.state_changes import change_state

@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.comparison.descriptions import Regression
-from quorate.comparison.observations import Kind
-from quorate.converge import Receipt
+from quorate.cluster.comparison.observations import Kind
+from quorate.cluster.comparison.regressions import Regression
+from quorate.common.converge import Receipt
+from quorate.common.released_strings import encode_decision
 from quorate.engine.operation import (
     AwaitedApproval,
     Hold,
@@ -20,17 +21,16 @@ from quorate.engine.operation import (
 from quorate.engine.undeletion import UndeletedObjects
 from quorate.etcd.data_loss import LossAccount
 from quorate.etcd.key_differences import KeyDifference
-from quorate.runbooks.restore import RESTORE_STEPS
-from quorate.runbooks.undelete import add_undeleted_objects, encode_undeleted_objects
-from quorate.text.released_strings import encode_decision
+from quorate.restore.runbook import RESTORE_STEPS
+from quorate.undelete.runbook import add_undeleted_objects, encode_undeleted_objects
 from tests.support.recorded_plans import read_request_and_plan
 from tests.support.sample_fleet import build_open_operation
 from worker.cli.common.context import CliContext
 from worker.cli.common.follow import OperationFollower, print_result
 from worker.cli.common.output import print_text
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.phase_lines import format_ended_lines, format_running_line
+from worker.cli.views.progress import format_ended_lines, format_running_line
 from worker.cli.views.results import render_result
+from worker.cli.views.terminal import ViewStyle
 from worker.runtime.operation_status import ActivityStatus
 from worker.service.text.steps import PlaceActivity
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.sandbox.api_server import ApiAnswer
-from worker.service.backups.read_only_api import filter_accept_header, serve_read_only_api
+from quorate.drill.sandbox.api_server import ApiAnswer
+from worker.service.backup.browse import filter_accept_header, serve_read_only_api
 
 
 @pytest.fixture

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.diagnosis.failed_restores import FailedRestore
+from quorate.common.operation_ids import format_operation_id
+from quorate.diagnosis.context import FailedRestore
 from quorate.engine.operation import OperationError, OperationResult, StepRecord
 from quorate.engine.operation_records import encode_plan, encode_result
 from quorate.engine.record_layout import CLUSTER_FILE
-from quorate.operation_ids import format_operation_id
 from tests.support.demo_plans import plan_from_member
-from worker.state.recent_restores import RECENT_S, read_failed_restores
+from worker.state.recorded_facts import RECENT_S, read_failed_restores
 
 NOW = 1_800_000_000.0
 

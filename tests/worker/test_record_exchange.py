@@ -7,18 +7,18 @@ from typing import cast
 import pytest
 from temporalio.client import Client
 
+from quorate.common.errors import Corrupt
 from quorate.engine.operation_records import encode_plan
-from quorate.errors import Corrupt
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.daemon_workers import scheduled_settings
 from tests.support.demo_plans import plan
 from worker.daemon.record_exchange import RecordExchange
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
-from worker.service.health.overview import find_machine_findings
+from worker.service.diagnosis.overview import find_machine_findings
 from worker.service.records.record_lookup import find_record
 from worker.service.records.reports import build_sealed_report
-from worker.state.left_out_records import has_operation_finished
+from worker.state.recorded_nodes import has_operation_finished
 
 RUN = OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "completed")
 OUTCOME = b'{"outcome": "restored"}'

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from activities.adapters.stores.directory_store import DirectoryStore
-from quorate.errors import BadInput, Denied, Unreachable
-from quorate.operation_ids import format_operation_id
+from quorate.common.errors import BadInput, Denied, Unreachable
+from quorate.common.operation_ids import format_operation_id
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.daemon_metrics import (
     DRILL_OUTCOME,
@@ -19,10 +19,10 @@ from tests.support.daemon_metrics import (
     UnreachableStores,
     backup_manifest,
 )
-from worker.daemon.monitoring.record_removal import RecordRemoval
+from worker.daemon.monitoring.records import RecordRemoval
 from worker.service.records.operation_history import CHECKED_IN_TURN, OperationHistory
 from worker.service.records.record_lookup import find_record
-from worker.state.record_names import list_record_names
+from worker.state.operation_record import list_record_names
 
 RETENTION = "records: {keep_routine: 90d}\n"
 SUCCESS = {"backup": "verified", "verify": "sound", "prove": "proved", "prune": "pruned"}

@@ -7,10 +7,10 @@ from zipfile import ZipFile
 
 import pytest
 
-from quorate.errors import BadInput, Refusal
-from quorate.operation_ids import parse_operation_time
-from quorate.report.recovery_months import RecoverySummary, summarize_months
-from quorate.runbook import DrillVerdict
+from quorate.common.errors import BadInput, Refusal
+from quorate.common.operation_ids import parse_operation_time
+from quorate.report.trends import RecoverySummary, summarize_months
+from quorate.runbooks.row import DrillVerdict
 from tests.support.in_process_cli import InProcessCli
 from tests.support.sample_history import DAY_S, RESTORE, copy_real_records, record_drill
 from tests.support.sample_reports import report_from_record

@@ -11,9 +11,8 @@ import pytest
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.change_log import ChangeLog
-from quorate.continuous.follower_state import ChainEnd, FollowerState
+from quorate.continuous.follower_state import ChainEnd, FollowerState, summarize_stored_log
 from quorate.continuous.segment import LogPosition
-from quorate.continuous.stored_log import summarize_stored_log
 from quorate.diagnosis.change_log import diagnose_change_log, diagnose_quarantines
 from quorate.inventory.backup_policy import Continuous
 from quorate.monitoring.metrics import RunOutcome
@@ -23,10 +22,10 @@ from tests.support.change_log import append_log, build_change_log, make_transact
 from tests.support.daemon_metrics import MonitoredCluster, backup_manifest
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import BACKUP_TIME
-from worker.daemon.monitoring.daily_log_proof import is_proof_due
+from worker.daemon.monitoring.backup_watches import is_proof_due
 from worker.inventory_file import load_settings
-from worker.service.doctor.change_log import check_change_log
-from worker.state.follower_states import write_follower_states
+from worker.service.doctor.protection import check_change_log
+from worker.state.daemon_notes import write_follower_states
 
 NOW = 1_790_000_000.0
 GAP = ChainEnd("chain", 90, "compacted", "etcd has compacted revision 91.", NOW - 100)

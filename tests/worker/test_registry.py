@@ -12,9 +12,9 @@ import quorate.runbooks
 from activities.engine.registration import Activities, collect_activities
 from quorate.engine.approved_plan import Step
 from quorate.engine.procedure import load_procedure
-from quorate.runbook import Runbook
-from quorate.runbook_table import list_runbooks
-from quorate.runbooks.rolling_plan import BACKUP_STEP
+from quorate.rolling.rolling_plan import BACKUP_STEP
+from quorate.runbooks.row import Runbook
+from quorate.runbooks.table import list_runbooks
 from tests.support.demo_cluster import INVENTORY
 from worker.daemon.temporal.registry import list_step_activities, list_stream_activities
 from worker.inventory_file import load_settings

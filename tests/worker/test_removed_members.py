@@ -8,13 +8,13 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from quorate.backup.catalogue import ManifestMember
+from quorate.common.errors import BadInput
 from quorate.engine.operation import OperationResult, StepRecord
 from quorate.engine.operation_records import RecordFile, encode_plan, encode_result
 from quorate.engine.plan import Plan
-from quorate.errors import BadInput
-from quorate.restore.removed_members import RemovedMember, drop_removed_members, has_rejoined
+from quorate.restore.former_members import RemovedMember, drop_removed_members, has_rejoined
 from quorate.rolling.membership_gates import MembershipContext
-from quorate.runbooks.scale import PROMOTE_STEP, plan_scale
+from quorate.rolling.scale import PROMOTE_STEP, plan_scale
 from tests.support.edited_inventory import build_inventory, format_inventory
 from tests.support.manifests import BACKUP_TIME, manifest
 from tests.support.restore_request import restore_request

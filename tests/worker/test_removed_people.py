@@ -3,11 +3,11 @@
 import pytest
 from starlette.responses import Response
 
-from quorate.ssh_signatures import format_fingerprint
+from quorate.common.ssh_signatures import format_fingerprint
 from tests.support.console import make_public_passkey
 from tests.support.edited_inventory import KIM, format_inventory
 from tests.support.in_process_cli import InProcessCli
-from worker.console.sessions import Sessions
+from worker.console.request import Sessions
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.inventory_file import load_settings
 from worker.runtime.daemon_status import lock_state_directory, write_status

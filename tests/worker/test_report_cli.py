@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.local.sqlite_revision_clock import SqliteRevisionSamples
+from quorate.common.operation_ids import format_operation_id, parse_operation_time
 from quorate.engine.operation_records import encode_plan
 from quorate.etcd.revision_clock import RevisionSample
-from quorate.operation_ids import format_operation_id, parse_operation_time
 from quorate.report.input import DRILL_RESULT_ADAPTER
-from quorate.runbook import DrillVerdict
+from quorate.runbooks.row import DrillVerdict
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.lost_quorum import LostQuorum
 from tests.support.sample_reports import (

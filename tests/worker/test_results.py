@@ -2,14 +2,14 @@
 
 import pytest
 
+from quorate.backup_runbooks.verify import VerifyResult
+from quorate.common.quantities import format_age_limit
+from quorate.drill.prove import ProveResult
 from quorate.engine.operation import OperationResult
 from quorate.etcd.key_differences import KINDS_MAX, KeyDifference, compare_keys, limit_differences
-from quorate.runbook import Outcome
-from quorate.runbooks.prove import ProveResult
-from quorate.runbooks.verify import VerifyResult
-from quorate.text.age import format_age_limit
-from worker.cli.views.format import ViewStyle
+from quorate.runbooks.row import Outcome
 from worker.cli.views.results import format_differences, render_prove_result, render_store_result
+from worker.cli.views.terminal import ViewStyle
 from worker.service.text.results import NO_DIFFERENCES
 
 HEADING = "  differences  compared with just before the restore:"

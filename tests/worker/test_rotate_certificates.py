@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from quorate.common.errors import BadInput
 from quorate.engine.operation import apply_authority
-from quorate.errors import BadInput
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.request_changes import change_request
 from worker.service.operations.requests import parse_authority

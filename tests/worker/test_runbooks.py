@@ -12,13 +12,14 @@ from pathlib import Path
 
 import pytest
 
+from quorate.backup_runbooks import backup
+from quorate.common.errors import list_error_kinds
+from quorate.common.released_strings import RETIRED_GATE_IDS
 from quorate.engine.plan import HoldChoice
 from quorate.engine.procedure import load_procedure
-from quorate.errors import list_error_kinds
 from quorate.inventory.machines import Component, EtcdSettings
-from quorate.runbook_table import list_runbooks
-from quorate.runbooks import backup, restore
-from quorate.text.released_strings import RETIRED_GATE_IDS
+from quorate.restore import runbook
+from quorate.runbooks.table import list_runbooks
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 from tests.support.page_ids import list_findings, list_gates
@@ -121,7 +122,7 @@ class TestConsole:
 
     def test_recorded_commands_equal_commands_run_on_machine(self, tmp_path: Path) -> None:
         whole = StepRunner(tmp_path)
-        for step in restore.RESTORE_STEPS:
+        for step in runbook.RESTORE_STEPS:
             whole.run(step, step.verb)
         for line, ran in zip(whole.recording_hosts.lines, whole.machine.ran, strict=True):
             assert ran in line
@@ -134,14 +135,14 @@ class TestConsole:
 
     @pytest.mark.parametrize("obstacle", ["", "wiped", "frozen", "stopped before", "released"])
     def test_undo_starts_exited_member_only_if_that_is_safe(self, tmp_path: Path, obstacle: str) -> None:
-        runner, claim = StepRunner(tmp_path), restore.CLAIM_STEP
+        runner, claim = StepRunner(tmp_path), runbook.CLAIM_STEP
         runner.machine.files[f"{LIVE}/member/wal/0.wal"] = "the log"
         runner.run(claim, claim.verb)
         match obstacle:
             case "wiped":
                 del runner.machine.files[f"{LIVE}/member/snap/db"]
             case "frozen":
-                runner.run(restore.FENCE_STEP, restore.FENCE_STEP.verb)
+                runner.run(runbook.FENCE_STEP, runbook.FENCE_STEP.verb)
             case "stopped before":
                 chosen = runner.plan.chosen
                 shares = tuple(replace(each, etcd=replace(each.etcd, before="failed")) for each in chosen.shares)
@@ -163,7 +164,7 @@ class TestConsole:
 
     def test_only_cluster_steps_have_no_console_block(self) -> None:
         cluster = {
-            step_heading(number) for number, step in enumerate(restore.RESTORE_STEPS) if step.place == "cluster"
+            step_heading(number) for number, step in enumerate(runbook.RESTORE_STEPS) if step.place == "cluster"
         }
         for section in split_sections(read_page(RESTORE_STEPS_PAGE)):
             if get_title(section) in cluster:
@@ -183,7 +184,7 @@ class TestManualSteps:
         stuck = healthy_machine("a")
         stuck.units["etcd.service"].hangs = True
         hanging = StepRunner(tmp_path, stuck)
-        for step in restore.RESTORE_STEPS[:COMMIT_INDEX]:
+        for step in runbook.RESTORE_STEPS[:COMMIT_INDEX]:
             hanging.run(step, step.verb)
         assert stuck.units["etcd.service"].state == "failed"
         killed = [line for line in hanging.recording_hosts.lines if "kill" in line]
@@ -201,7 +202,7 @@ class TestManualSteps:
         empty.directories.discard(LIVE)
         empty.files.clear()
         wiped = StepRunner(tmp_path, empty)
-        by_key = {step.key: step for step in restore.RESTORE_STEPS}
+        by_key = {step.key: step for step in runbook.RESTORE_STEPS}
         for key in ("claim", "stage", "bar", "fence"):
             wiped.run(by_key[key], by_key[key].verb)
         mark = wiped.run(by_key["swap"], by_key["swap"].verb)[0]
@@ -258,6 +259,6 @@ class TestErrors:
         assert needed <= dict(list_sections("errors.md")).keys() <= {kind.kind for kind in list_error_kinds()}
 
     def test_page_lists_every_choice_of_a_hold(self) -> None:
-        offered = {choice for step in restore.RESTORE_STEPS for choice in plan().list_hold_choices(step)}
+        offered = {choice for step in runbook.RESTORE_STEPS for choice in plan().list_hold_choices(step)}
         explained = set(re.findall(r"`quorate (\w+) OPERATION`", dict(list_sections("errors.md"))["held"]))
         assert offered == explained & set(HoldChoice)

@@ -8,7 +8,7 @@ import pytest
 import typer
 
 from quorate.admission.requests import admit_request
-from quorate.advice import NO_ADVICE, advise, decode_advice
+from quorate.common.advice import NO_ADVICE, advise, decode_advice
 from quorate.drill.authorization import build_drill_request
 from tests.support.edited_inventory import build_inventory
 from tests.support.in_process_cli import Capture, InProcessCli

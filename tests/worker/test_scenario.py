@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.errors import BadInput
-from quorate.scenario.fields import parse_scenario
+from quorate.common.errors import BadInput
+from quorate.drill.scenario import parse_scenario
 from worker.scenarios import find_scenario, list_shipped_scenarios, read_scenario
 
 GOOD = """\

@@ -23,19 +23,7 @@ from temporalio.client import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
-from quorate.backup.catalogue import load_manifests
-from quorate.backup.marks import Mark, MarkKind, write_mark
-from quorate.backup.request import build_backup_request
-from quorate.errors import BadInput
-from quorate.inventory.backup_policy import Backup as Policy
-from quorate.inventory.backup_policy import Retention, Schedule
-from quorate.inventory.fields import format_setting_duration
-from quorate.inventory.parser import parse_inventory
-from quorate.remote.command import Node
-from quorate.runbooks.backup import BACKUP_STEPS, BackupResult
-from quorate.runbooks.prove import ProveRequest
-from quorate.runbooks.prune import PruneRequest
-from quorate.schedule.due_runs import (
+from quorate.admission.scheduled_runs import (
     MAINTENANCE_LATE_S,
     SCHEDULE_CHANGE_S,
     DueBackup,
@@ -43,7 +31,19 @@ from quorate.schedule.due_runs import (
     compute_schedule_offset_s,
     explain_late_maintenance,
 )
-from quorate.schedule.due_runs import build_due_backup as due_of
+from quorate.admission.scheduled_runs import build_due_backup as due_of
+from quorate.backup.catalogue import load_manifests
+from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.backup.request import build_backup_request
+from quorate.backup_runbooks.backup import BACKUP_STEPS, BackupResult
+from quorate.backup_runbooks.prune import PruneRequest
+from quorate.common.errors import BadInput
+from quorate.drill.prove import ProveRequest
+from quorate.inventory.backup_policy import Backup as Policy
+from quorate.inventory.backup_policy import Retention, Schedule
+from quorate.inventory.fields import format_setting_duration
+from quorate.inventory.parser import parse_inventory
+from quorate.remote.command import Node
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster, replace_trailer
 from tests.support.daemon_workers import SCHEDULE_ID, run_daemon_workers, scheduled_settings, wait_for_answer

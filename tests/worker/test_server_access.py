@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.advice import advise, decode_advice
-from worker.runtime.server_access import (
+from quorate.common.advice import advise, decode_advice
+from worker.runtime.temporal_server import (
     HOST_PID_NAMESPACE,
     SYSCTL_FILE,
     advise_private_server,

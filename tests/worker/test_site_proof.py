@@ -12,25 +12,24 @@ import pytest
 import yaml
 from pyrage import x25519
 
-from activities.adapters.crypto.x509_issue import X509Issuer
+from activities.adapters.crypto.x509 import X509Issuer
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.drill.site_proof import NO_TRUST_FINDING, SiteProofActivities
-from activities.drill.site_session import require_authority_keys
+from activities.drill.site_proof import NO_TRUST_FINDING, SiteProofActivities, require_authority_keys
 from activities.engine.step_context import begin_step
-from activities.site.bundle_opening import BundleOpener
-from activities.streams.compression import compress_zstd
+from activities.restore.site.survey import BundleOpener
+from activities.streams.codecs import compress_zstd
 from quorate.backup.bundle import write_bundle_tar
 from quorate.backup.catalogue import Encryption, ManifestBundle, ManifestHash
-from quorate.backup.manifest_signature import sign_manifest
 from quorate.backup.recovery_kit import KIT_CONTENTS_FILE, KIT_INVENTORY_FILE, Kit
+from quorate.backup.signatures import sign_manifest
+from quorate.common.errors import Refusal
 from quorate.drill.authorization import build_drill_request
+from quorate.drill.runbook import DrillRequest, DrillStepInput, SiteProofResult
 from quorate.drill.site_proof import require_site_keys
-from quorate.errors import Refusal
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.remote.command import Ticket
-from quorate.runbooks.drill import DrillRequest, DrillStepInput, SiteProofResult
 from tests.fakes.sshd import sshd
 from tests.fakes.store import MemoryStore, MemoryStores
 from tests.support.demo_cluster import SNAPSHOT_BYTES
@@ -42,7 +41,7 @@ from tests.support.services import memory_services
 from tests.support.signing import FOREIGN_KEY, SIGNING_KEY
 from worker.runtime.wiring import build_ssh_hosts
 from worker.scenarios import find_scenario
-from worker.service.kit.archive import describe_content, read_kit_settings
+from worker.service.kit import describe_content, read_kit_settings
 
 AGE_KEY = x25519.Identity.generate()
 RECIPIENTS = (str(AGE_KEY.to_public()),)

@@ -8,11 +8,11 @@ import pytest
 
 from activities.streams.snapshot_reader import read_snapshot, verify_snapshot
 from quorate.backup.catalogue import PageCounts
-from quorate.errors import BadInput, Corrupt, Denied, QuorateError
+from quorate.common.errors import BadInput, Corrupt, Denied, QuorateError
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.backup_steps import AGE_CIPHER, BackupRun, dump_snapshot, filled_cluster
-from worker.service.backups.pull import write_new_file
+from worker.service.backup.pull import write_new_file
 
 
 @pytest.fixture

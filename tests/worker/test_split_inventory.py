@@ -6,7 +6,7 @@ from operator import attrgetter
 
 import pytest
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.inventory.file_schema import build_schema
 from quorate.inventory.parser import parse_inventory
 from tests.support.repository import ROOT
@@ -14,7 +14,7 @@ from tests.support.signing import SIGNING_KEY
 from tests.support.split_inventory import format_place, write_cluster_file, write_main_file
 from worker.daemon.inventory_reload import FILES_PER_POLL, QUIET_POLLS, InventoryInForce, InventoryWatch
 from worker.inventory_file import load_settings
-from worker.service.kit.archive import read_whole_inventory
+from worker.service.kit import read_whole_inventory
 
 
 def read_error(main):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from activities.adapters.local.audit_files import FileJournals
-from quorate.errors import Denied
+from quorate.common.errors import Denied
 from worker.state.state_directory import enter_state_directory, get_account_name
 
 OTHER = 65534

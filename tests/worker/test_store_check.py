@@ -2,10 +2,10 @@
 
 from datetime import UTC, datetime, timedelta
 
-from activities.adapters.stores.variables import describe_store_variables
+from activities.adapters.stores.environment import describe_store_variables
 from activities.backup.store_rehearsal import remove_old_samples
 from quorate.backup.catalogue import BackupIndex, load_backup_index
-from quorate.errors import Denied, Missing, Unreachable
+from quorate.common.errors import Denied, Missing, Unreachable
 from quorate.inventory.stores import Store
 from tests.fakes.store import MemoryStore
 from tests.support.manifests import prod_manifest, store_with

@@ -13,25 +13,25 @@ from typing import Any
 import pytest
 from temporalio.exceptions import ActivityError, ApplicationError
 
-from activities.backup.later_delivery import FORGET_S, HELD_RETRY_S, LaterDelivery
+from activities.backup.snapshot_copy import FORGET_S, HELD_RETRY_S, LaterDelivery
 from activities.backup.undelivered_backups import note_undelivered
 from activities.continuous.change_log import ChangeLog
-from activities.engine import store_group, store_watch
+from activities.engine import store_group
+from activities.engine import store_group as store_watch
 from activities.engine.store_wrappers import StoreWrapper
 from quorate.backup.catalogue import BackupIndex, Manifest, load_manifests
 from quorate.backup.marks import Mark, MarkKind, MarkState, write_mark
-from quorate.backup.merged_index import merge_indexes
 from quorate.backup.request import build_backup_request
-from quorate.backup.undelivered import StoreGap, is_log_stranded
+from quorate.backup.store_listing import StoreGap, is_log_stranded, merge_indexes
+from quorate.backup_runbooks.prune import PruneRequest
 from quorate.cluster.state import ClusterState
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import Denied, NearQuota, NoSpace, Unreachable
+from quorate.continuous.follower_state import StoredLog
 from quorate.continuous.segment import format_log_prefix
-from quorate.continuous.stored_log import StoredLog
-from quorate.converge import Heartbeat
 from quorate.engine.operation_records import RecordFile
-from quorate.errors import Denied, NearQuota, NoSpace, Unreachable
 from quorate.inventory.backup_policy import Retention
 from quorate.ports import StoredObject
-from quorate.runbooks.prune import PruneRequest
 from tests.fakes.store import MemoryStore
 from tests.support.age_key_file import AgeKeyFile
 from tests.support.change_log import append_log, make_transactions, write_log
@@ -43,10 +43,10 @@ from tests.support.signing import FOREIGN_KEY, sign_anew
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.backups.listing import BackupReader, ReadMode
-from worker.service.backups.lookup import find_snapshot, read_marks
-from worker.service.backups.protect import ProtectionAnswer, ProtectionChange, change_protection
-from worker.service.health.stored_log import read_stored_log
+from worker.service.backup.listing import BackupReader, ReadMode
+from worker.service.backup.lookup import find_snapshot, read_marks
+from worker.service.backup.retention import ProtectionAnswer, ProtectionChange, change_protection
+from worker.service.diagnosis.cluster_health import read_stored_log
 from worker.service.records.record_lookup import find_stored_record
 from workflows.backup import get_store_failure
 

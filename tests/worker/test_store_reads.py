@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
 from worker.service.store_reads import GROUP_THREADS_MAX, LATE_ANSWER, RESULTS_MAX, StoreReads
 
 

@@ -26,25 +26,25 @@ WRITING_CALL = re.compile(
 # These write by themselves, because a power cut may take what they write.
 OTHER_WRITERS = {
     "activities/adapters/local/sqlite_store_cache.py": "a cache",
-    "activities/backup/kept_backup.py": "a cache",
+    "activities/backup/backup_verification.py": "a cache",
     "activities/drill/site_proof.py": "a temporary file",
     "activities/links.py": "a cache",
     "activities/undelete/handover.py": "a temporary file",
     "worker/__main__.py": "the null device",
     "worker/cli/common/approval_signature.py": "a temporary file",
     "worker/daemon/process/logging_setup.py": "a log",
-    "worker/daemon/process/machine_checks.py": "a probe of the disk",
-    "worker/daemon/temporal/database_trial.py": "a temporary file, and a log",
+    "worker/daemon/process/health.py": "a probe of the disk",
+    "worker/daemon/temporal/server_connection.py": "a temporary file, and a log",
     "worker/private_network.py": "a file of /proc",
     "worker/runtime/boot_unit.py": "a symbolic link, whose directory it syncs",
     "worker/runtime/daemon_status.py": "a lock",
     "worker/runtime/health_file.py": "the state of a running daemon",
     "worker/runtime/temporal_server.py": "a log",
-    "worker/service/backups/browse.py": "a temporary file",
+    "worker/service/backup/browse.py": "a temporary file",
     "worker/service/daemon/start.py": "a log",
     "worker/service/records/operation_history.py": "a record on its way out",
     "worker/service/setup/etcd_fetch.py": "a temporary file",
-    "worker/state/follower_states.py": "a cache",
+    "worker/state/daemon_notes.py": "a cache",
 }
 
 
@@ -66,31 +66,28 @@ SHELL_WRITER = re.compile(
 # The scripts of these modules change files on a node, and do not end with a sync of their own.
 OTHER_NODE_WRITERS = {
     "activities/adapters/ssh/commands.py": "a temporary program",
-    "activities/adapters/stores/directory_marker.py": "advice",
-    "quorate/backup/bundle_script.py": "its function `flush` syncs",
+    "activities/adapters/stores/directory_store.py": "advice",
+    "quorate/backup/bundle.py": "its function `flush` syncs",
     "quorate/backup/recovery_kit.py": "advice",
     "quorate/cluster/control_plane.py": "advice",
     "quorate/node/data/data_directory.py": "staged data, which is synced before it gets its name",
     "quorate/node/data/free_space.py": "a transfer, which is checked or synced before it is used",
     "quorate/node/data/own_database.py": "staged data",
-    "quorate/node/data/staged_digest.py": "staged data",
-    "quorate/node/join/kubeadm_forecast.py": "a temporary file",
-    "quorate/node/join/kubeadm_join.py": "an archive, after which the next command syncs",
+    "quorate/node/join/kubeadm_join.py": "a temporary file; an archive, after which the next command syncs",
     "quorate/node/missing_files.py": "an archive, whose files are synced before they get their names",
     "quorate/node/programs/etcd_release.py": "a temporary copy",
     "quorate/node/programs/restore_tool.py": "programs, which are synced before they get their name",
-    "quorate/node/programs/transient_unit.py": "a log",
+    "quorate/node/programs/temporary_etcd.py": "a log",
     "quorate/node/speed_test.py": "temporary files",
     "quorate/node/supervision/distribution_unit.py": "staged data",
     "quorate/node/supervision/static_pod.py": "advice",
     "quorate/node/supervision/systemd.py": "the proof of a fence, which is made again",
     "quorate/node/tls/leaf_renewal.py": "two renames, to which it appends the sync",
     "quorate/restore/by_hand.py": "advice",
-    "quorate/sandbox/api_server.py": "the sandbox, which a boot empties",
-    "quorate/sandbox/etcd_server.py": "advice",
-    "quorate/scenario/reboot.py": "a mark that the reboot removes",
-    "quorate/site/followups.py": "advice",
-    "quorate/site/volumes.py": "advice",
+    "quorate/drill/sandbox/api_server.py": "the sandbox, which a boot empties",
+    "quorate/drill/sandbox/etcd_server.py": "advice",
+    "quorate/drill/faults.py": "a mark that the reboot removes",
+    "quorate/restore/site/followups.py": "advice",
 }
 
 
@@ -126,7 +123,9 @@ def test_no_module_takes_an_unreadable_path_for_a_missing_one() -> None:
         for package in ("quorate", "activities", "workflows", "worker")
         for path in (ROOT / package).rglob("*.py")
         if re.search(r"\.(exists|is_file|is_dir)\(\)", path.read_text())
-    } == {"worker/state/record_names.py"}, "use activities/path_checks.py"  # that one asks the entries of os.scandir
+    } == {"worker/state/operation_record.py"}, (
+        "use activities/path_checks.py"
+    )  # that one asks the entries of os.scandir
 
 
 def test_only_model_and_adapters_know_the_kind_of_a_store() -> None:

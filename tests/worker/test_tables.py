@@ -2,9 +2,7 @@
 
 import pytest
 
-from worker.cli.views.format import TextColours
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import measure_text, prepare_for_terminal
+from worker.cli.views.terminal import TextColours, format_table, measure_text, prepare_for_terminal
 
 STATUS = [
     ["CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING"],

@@ -14,16 +14,15 @@ from temporalio.client import Client
 from temporalio.testing import WorkflowEnvironment
 
 from activities.engine.registration import collect_activities
-from quorate.converge import Receipt
+from quorate.backup_runbooks.backup import BackupResult
+from quorate.common.converge import Receipt
 from quorate.engine.step_input import ClusterStepInput
-from quorate.runbook import Outcome
-from quorate.runbooks.backup import BackupResult
-from quorate.schedule.temporal_names import ServerNames
+from quorate.engine.temporal_names import ServerNames
+from quorate.runbooks.row import Outcome
 from tests.support.backup_steps import BackupRun, filled_cluster, seal_record
 from tests.support.queues import SCHEDULED_QUEUE, STREAMS_QUEUE
 from tests.support.restore_on_fakes import RestoreOnFakes
-from worker.daemon.temporal.task_queues import STREAM_SLOTS, build_queue_workers
-from worker.daemon.temporal.worker_group import OwnLoopWorker, WorkerGroup
+from worker.daemon.temporal.task_queues import STREAM_SLOTS, OwnLoopWorker, WorkerGroup, build_queue_workers
 from worker.runtime.activity_status import read_activities
 from workflows.timeouts import HEARTBEAT
 

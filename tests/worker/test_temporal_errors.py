@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from temporalio.service import RPCError, RPCStatusCode
 
-from quorate.errors import Denied, Unreachable
+from quorate.common.errors import Denied, Unreachable
 from tests.support.demo_cluster import INVENTORY
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.temporal_connection import build_refused_error, build_unreachable_error, connect_temporal

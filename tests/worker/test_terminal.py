@@ -8,25 +8,24 @@ from pathlib import Path
 
 import pytest
 
-from quorate.advice import advise
+from quorate.common.advice import advise
+from quorate.common.errors import Failed
 from quorate.diagnosis.finding import Finding
 from quorate.engine.operation import AwaitedApproval, Hold, OperationResult
 from quorate.engine.plan import Gate
-from quorate.errors import Failed
 from quorate.etcd.key_differences import compare_keys
-from quorate.runbook import Outcome
+from quorate.runbooks.row import Outcome
 from tests.support.demo_plans import plan
 from tests.support.in_process_cli import AUDIT_RECORDS, Capture, InProcessCli
 from worker.__main__ import report_error
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_document, print_json, print_text, print_warning
 from worker.cli.views.findings import render_whole_finding
-from worker.cli.views.format import TextColours, ViewStyle
 from worker.cli.views.manifest import render_bundle_files
 from worker.cli.views.open_operation import format_approval, format_waiting
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import render_operation_result
-from worker.cli.views.tables import format_table
+from worker.cli.views.terminal import TextColours, ViewStyle, format_table
 from worker.daemon.process.logging_setup import escape_control_characters
 from worker.runtime.operations_client import OperationRun, OperationStatus
 

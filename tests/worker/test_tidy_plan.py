@@ -1,8 +1,8 @@
 """What `quorate tidy` lists."""
 
 from quorate.node.leftovers import Leftover
-from quorate.runbooks.tidy import LeftoverDecision
-from worker.cli.views.kept_data import render_kept_data
+from quorate.restore.tidy import LeftoverDecision
+from worker.cli.views.maintenance import render_kept_data
 
 MIB = 1 << 20
 

@@ -18,20 +18,20 @@ from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
 from activities.adapters.ssh.commands import describe_command
-from quorate.advice import decode_advice
+from quorate.admission.scheduled_runs import DueResult
+from quorate.common.advice import decode_advice
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.remedy_wait import RemedyWait, add_remedy_wait
+from quorate.diagnosis.remedies import RemedyWait, add_remedy_wait
 from quorate.diagnosis.rules import collect_findings
-from quorate.errors import NoAnswer
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import FaultKind
 from quorate.remote.command import Command, build_node
-from quorate.schedule.due_runs import DueResult
 from tests.support.manifests import BACKUP_TIME
 from tests.support.rolling_states import etcd_node, observe, settings
 from worker.cli.common.context import CliContext
 from worker.cli.views.findings import render_remedy
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.schedules import format_schedule_notes
+from worker.cli.views.terminal import ViewStyle
 from worker.runtime.activity_status import read_activity
 from worker.runtime.operation_status import ActivityStatus
 from worker.service.doctor.node import advise_on_silent_node

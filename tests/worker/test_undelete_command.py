@@ -11,9 +11,9 @@ import zstandard
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from quorate.backup.catalogue import Manifest
+from quorate.common.errors import BadInput
 from quorate.continuous.changes import Change
 from quorate.engine.undeletion import UndeleteChoice
-from quorate.errors import BadInput
 from tests.fakes import database
 from tests.support.change_log import build_change_log, write_log
 from tests.support.folds import build_put
@@ -21,10 +21,10 @@ from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.kubernetes_changes import WrittenLog
 from tests.support.manifests import manifest
 from worker.cli.common.local_progress import LocalProgress
-from worker.cli.common.moment_options import read_moment_choice
+from worker.cli.common.options import read_moment_choice
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.mistakes.undelete_sources import Source, SourceSearch
+from worker.service.undelete.undelete import Source, SourceSearch
 
 SECRET = b"/registry/secrets/shop/db"
 

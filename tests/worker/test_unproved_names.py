@@ -3,13 +3,13 @@
 import pytest
 
 from quorate.admission.requests import admit_request
+from quorate.common.actor_names import Actor
+from quorate.common.errors import BadInput, Refusal
+from quorate.common.released_strings import RecordedDecision, format_decision, mark_decision, parse_decision
 from quorate.drill.authorization import build_drill_request
 from quorate.engine.approval import ApprovalCheck, judge_approval
 from quorate.engine.operation import AwaitedApproval, GivenApproval, build_operation_request
 from quorate.engine.options import RestoreOptions
-from quorate.errors import BadInput, Refusal
-from quorate.text.actor_names import Actor
-from quorate.text.released_strings import RecordedDecision, format_decision, mark_decision, parse_decision
 from tests.support.edited_inventory import build_inventory
 from tests.support.in_process_cli import InProcessCli
 from tests.support.request_changes import change_request

@@ -7,16 +7,15 @@ import pytest
 import yaml
 
 from quorate.backup.catalogue import Manifest
-from quorate.backup.manifest_signature import find_untrusted_backups, sign_manifest
-from quorate.backup.untrusted_backups import list_untrusted_backups
+from quorate.backup.signatures import find_untrusted_backups, list_untrusted_backups, sign_manifest
 from quorate.cluster.state import ClusterState
+from quorate.common.ssh_signatures import format_fingerprint
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.recovery_options import offer_backup_restore
 from quorate.diagnosis.rules import diagnose_backups
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
-from quorate.runbooks.restore import plan_restore
-from quorate.ssh_signatures import format_fingerprint
+from quorate.restore.runbook import plan_restore
 from tests.support.demo_cluster import inventory
 from tests.support.in_process_cli import Capture, InProcessCli
 from tests.support.manifests import manifest

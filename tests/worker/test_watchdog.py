@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.advice import NO_ADVICE, advise
+from quorate.common.advice import NO_ADVICE, advise
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.monitoring.obstacles import BackupObstacle
+from quorate.monitoring.notifications import BackupObstacle
 from tests.support.demo_cluster import INVENTORY
 from tests.support.sample_fleet import build_health
 from tests.support.state_changes import build_state
@@ -23,9 +23,9 @@ from worker.daemon.process.logging_setup import LOG_MAX_BYTES
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.daemon_status import lock_state_directory
 from worker.runtime.health_file import open_health_file, read_daemon_obstacles
-from worker.service.health.cluster_health import ClusterHealth
-from worker.service.health.fresh_overview import build_overview
-from worker.service.health.overview import ServerState
+from worker.service.diagnosis.cluster_health import ClusterHealth
+from worker.service.diagnosis.fresh_overview import build_overview
+from worker.service.diagnosis.overview import ServerState
 
 
 @pytest.fixture
@@ -127,7 +127,7 @@ async def test_full_state_disk_fails_the_machine_and_its_clusters(
     settings: Settings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for limit in ("LOW_BYTES", "FULL_BYTES"):
-        monkeypatch.setattr(f"worker.state.state_disk.{limit}", 1 << 62)
+        monkeypatch.setattr(f"worker.state.state_directory.{limit}", 1 << 62)
     with lock_state_directory(settings), watch_health(settings, lambda: asyncio.sleep(0)):
         await asyncio.sleep(0)
         overview = build_overview(settings, [build_health()], ServerState())

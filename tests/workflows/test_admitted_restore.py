@@ -19,14 +19,14 @@ from temporalio.testing import WorkflowEnvironment
 
 from activities.cluster.claim_scan import ClaimScan
 from activities.cluster.fresh_plans import FRESH_S
-from quorate.advice import advise
+from quorate.common.advice import advise
+from quorate.common.errors import Archived
 from quorate.engine.before_and_after import LookInput
 from quorate.engine.operation import AdoptedOperation, GivenApproval, OperationRequest, OperationResult
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate, HoldChoice
-from quorate.errors import Archived
+from quorate.engine.temporal_names import ServerNames
 from quorate.inventory.parser import parse_inventory
-from quorate.schedule.temporal_names import ServerNames
 from tests.fakes.machine import FakeHosts
 from tests.support.edited_inventory import format_inventory
 from tests.support.orphaned_restore import find_orphan, orphan_restore
@@ -36,8 +36,7 @@ from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_fo
 from tests.support.restore_through_service import wrap_wiring
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.temporal.admission import AdmissionActivity
-from worker.daemon.temporal.registry import WORKFLOWS
-from worker.daemon.temporal.replay_check import find_replay_difference
+from worker.daemon.temporal.registry import WORKFLOWS, find_replay_difference
 from worker.daemon.temporal.task_queues import build_queue_workers
 from worker.inventory_file import load_settings
 from worker.service.operations import daemon_query

@@ -10,13 +10,11 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.client import WorkflowHandle, WorkflowUpdateFailedError
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.common.errors import BadInput, Corrupt, Refusal
 from quorate.engine.operation import AdoptedOperation, OperationResult
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import HoldChoice
-from quorate.errors import BadInput, Corrupt, Refusal
-from quorate.restore.data_locations import describe_data_locations
-from quorate.runbook import Outcome
-from quorate.runbooks.adopt import (
+from quorate.restore.adopt import (
     TURNS_PER_ADOPTION,
     ClaimRecord,
     NodeTraces,
@@ -26,6 +24,8 @@ from quorate.runbooks.adopt import (
     parse_claim,
     require_same_text,
 )
+from quorate.restore.undo import describe_data_locations
+from quorate.runbooks.row import Outcome
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan
 from tests.support.orphaned_restore import (

@@ -28,27 +28,17 @@ from temporalio.worker import Worker
 
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.attempt import Attempt
-from activities.backup.node_facts import ANSWER_S_MAX, NODES_S
-from activities.backup.snapshot_examination import SnapshotExamination
+from activities.backup.snapshot_examination import ANSWER_S_MAX, NODES_S, SnapshotExamination
 from activities.backup.snapshot_upload import get_streamed
-from activities.engine.attempt_limit import run_attempt
-from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
+from activities.engine.interceptors import ErrorInterceptor, HeartbeatInterceptor, run_attempt
 from activities.engine.registration import collect_activities
 from activities.streams.checksums import drain_stream
-from activities.streams.compression import compress_zstd, decompress_zstd
+from activities.streams.codecs import compress_zstd, decompress_zstd
 from activities.streams.pipeline import prefetch_chunks
 from quorate.backup.catalogue import LiveKeyCounts, PageCounts, load_backup_index, load_manifests
 from quorate.backup.member_choice import choose_backup_member, list_member_problems
 from quorate.backup.request import build_backup_request
-from quorate.database.content_digest import DatabaseContent
-from quorate.database.snapshot_check import PIECE_BYTES, join_blobs
-from quorate.errors import BadInput, Corrupt, Denied, Failed, NearQuota, NoAnswer, QuorateError, Refusal, Unreachable
-from quorate.etcd.key_differences import LiveKeys
-from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
-from quorate.node.facts.probe import NodeState, Probe
-from quorate.remote.command import Node
-from quorate.runbooks.backup import (
+from quorate.backup_runbooks.backup import (
     MISSING_FLAGS_NOTE,
     UNEXAMINED_FINDING,
     BackupProgress,
@@ -57,6 +47,23 @@ from quorate.runbooks.backup import (
     NodeInformation,
     find_backup_clock_skew,
 )
+from quorate.common.errors import (
+    BadInput,
+    Corrupt,
+    Denied,
+    Failed,
+    NearQuota,
+    NoAnswer,
+    QuorateError,
+    Refusal,
+    Unreachable,
+)
+from quorate.etcd.database.bbolt import DatabaseContent
+from quorate.etcd.database.snapshot_check import PIECE_BYTES, join_blobs
+from quorate.etcd.key_differences import LiveKeys
+from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
+from quorate.node.facts.probe import NodeState, Probe
+from quorate.remote.command import Node
 from tests.fakes import database
 from tests.fakes.etcd import CLUSTER, NAMES, FakeCluster, member_status
 from tests.fakes.machine import FakeHosts, Machine, Unit

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from temporalio.testing import WorkflowEnvironment
 
-from quorate.comparison.observations import RUNNING, Kind, Look, Observation
+from quorate.cluster.comparison.observations import RUNNING, Kind, Look, Observation
 from tests.support.operations_on_fakes import OperationsOnFakes
 from tests.support.restore_on_fakes import FakeComparison, RestoreOnFakes, wait_for_phase
 

@@ -35,13 +35,13 @@ from quorate.backup.bundle import (
 )
 from quorate.backup.catalogue import Manifest, parse_manifest
 from quorate.backup.request import NO_RECIPIENTS, BundleRequest, build_backup_request, dump_cluster_inventory
-from quorate.errors import BadInput, Corrupt, Denied
+from quorate.backup_runbooks.backup import BackupProgress, BackupResult, BackupStepInput, ReadBackResult
+from quorate.common.errors import BadInput, Corrupt, Denied
 from quorate.inventory.backup_policy import UNENCRYPTED_CONSENT
 from quorate.inventory.parser import parse_inventory as parsed
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import NodeProcess, NodePrograms
 from quorate.node.tar_archive import build_tar_command, unpack_tar
-from quorate.runbooks.backup import BackupProgress, BackupResult, BackupStepInput, ReadBackResult
 from tests.fakes.machine import Unit
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import AGE_CIPHER, BackupRun, seal_record

@@ -8,7 +8,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import HoldChoice
-from quorate.runbook_table import get_exit_code
+from quorate.runbooks.table import get_exit_code
 from tests.support.maintenance_on_fakes import MaintenanceOnFakes, backup_request
 from tests.support.restore_on_fakes import resolve_hold, wait_for_hold
 from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow

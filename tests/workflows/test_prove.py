@@ -13,10 +13,9 @@ from temporalio.testing import ActivityEnvironment, WorkflowEnvironment
 from activities.drill.sandbox_restore import SandboxActivities
 from quorate.backup.catalogue import BackupIndex, load_backup_index
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.common.errors import Busy, CommandFailed, Corrupt, Refusal, Unreachable
 from quorate.continuous.changes import Moment
-from quorate.drill.checks import check_moment_served
-from quorate.errors import Busy, CommandFailed, Corrupt, Refusal, Unreachable
-from quorate.runbooks.prove import (
+from quorate.drill.prove import (
     ApiServerResult,
     BackupComparison,
     ProofBackup,
@@ -27,7 +26,8 @@ from quorate.runbooks.prove import (
     choose_proof_backup,
     is_proof_due,
 )
-from quorate.sandbox.wording import describe_proof_facts
+from quorate.drill.sandbox.etcd_server import describe_proof_facts
+from quorate.drill.verdict import check_moment_served
 from tests.fakes.machine import FakeHosts, Machine
 from tests.fakes.store import MemoryStore
 from tests.support.journal import MemoryJournal
@@ -90,7 +90,7 @@ def test_busy_sandbox_error_names_owner_and_release_command() -> None:
         ActivityEnvironment().run(work.claim, ProveStepInput(PROVE_REQUEST, "claim", 2))
     command = str(caught.value).rpartition("release the sandbox: ")[2]
     assert command == replace(PROVE_REQUEST.trial, operation="prove-0").by_hand(SANDBOX_NODE)
-    assert "rm -f /var/lib/quorate/sandbox/claim" in command
+    assert "rm -f /var/lib/quorate/drill/sandbox/claim" in command
 
 
 async def failed(handle: WorkflowHandle[Prove, ProveResult]) -> ApplicationError:
@@ -262,7 +262,7 @@ class TestWorkflow:
     async def test_proof_workflow_waits_for_busy_sandbox(
         self, temporal: WorkflowEnvironment, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr("quorate.runbooks.prove.SANDBOX_POLL_S", 0.1)
+        monkeypatch.setattr("quorate.drill.prove.SANDBOX_POLL_S", 0.1)
         prove_steps = ProveActivities(
             {"claim": [Busy("attic belongs to operation prove-0"), Unreachable("attic is away")]}
         )

@@ -9,16 +9,16 @@ import pytest
 from temporalio.client import WorkflowUpdateFailedError
 from temporalio.testing import WorkflowEnvironment
 
-from activities.engine import error_mapping
-from activities.engine.attempt_limit import run_attempt
-from quorate.database.wal import ENTRY_RECORD
-from quorate.engine.decisions import describe_consequence
+from activities.engine import interceptors
+from activities.engine.interceptors import run_attempt
+from quorate.common.errors import DidNotConverge
+from quorate.common.protobuf import encode_protobuf_field
+from quorate.engine.approval import describe_consequence
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
-from quorate.errors import DidNotConverge
-from quorate.protobuf import encode_protobuf_field
-from quorate.restore.key_listing_step import omit_key_listing
-from quorate.runbook import Outcome
+from quorate.etcd.database.wal import ENTRY_RECORD
+from quorate.restore.extra_steps import omit_key_listing
+from quorate.runbooks.row import Outcome
 from tests.support.demo_cluster import LIVE
 from tests.support.demo_plans import plan_with_authentication
 from tests.support.restore_commands import KEEP_DATA, PLACE_DATA, START_ETCD, STOP_ETCD
@@ -299,7 +299,7 @@ async def test_restore_of_claimed_nodes_changes_nothing(fakes: RestoreOnFakes) -
 
 async def test_late_step_attempt_changes_nothing(fakes: RestoreOnFakes, monkeypatch) -> None:
     """Its connection froze before the rename; it thaws when the operation is long over."""
-    monkeypatch.setattr(error_mapping, "run_attempt", lambda attempt, _limit_s, work: run_attempt(attempt, 5, work))
+    monkeypatch.setattr(interceptors, "run_attempt", lambda attempt, _limit_s, work: run_attempt(attempt, 5, work))
     machine = fakes.machines["b"]
     machine.stalls = PLACE_DATA
     async with fakes.worker():

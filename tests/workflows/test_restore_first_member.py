@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.admission.scheduled_runs import FOLLOWER_ACTOR, SERVING_MEMO
 from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.engine.record_layout import ADMISSION_FILE
-from quorate.runbook import Outcome
-from quorate.schedule.due_runs import FOLLOWER_ACTOR, SERVING_MEMO
+from quorate.runbooks.row import Outcome
 from tests.fakes.machine import start
 from tests.fakes.member_files import DAMAGED_PAGE, build_database, build_log
 from tests.support import first_member_on_fakes as endings

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.common.errors import Unreachable
 from quorate.engine.plan import HoldChoice
-from quorate.errors import Unreachable
-from quorate.runbook import Outcome
+from quorate.runbooks.row import Outcome
 from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
 from worker.runtime.activity_status import read_activities
 

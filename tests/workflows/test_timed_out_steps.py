@@ -10,9 +10,9 @@ from temporalio.exceptions import TimeoutError as TimedOut
 from temporalio.exceptions import TimeoutType
 from temporalio.testing import WorkflowEnvironment
 
+from quorate.backup_runbooks.prune import PruneRequest, PruneStepInput
 from quorate.engine.operation_records import RecordFile
 from quorate.inventory.stores import Store
-from quorate.runbooks.prune import PruneRequest, PruneStepInput
 from tests.support.queues import STREAMS_QUEUE
 from tests.support.temporal_worker import build_worker
 from workflows.prune import Prune

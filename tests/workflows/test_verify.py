@@ -13,17 +13,16 @@ from temporalio import activity
 from temporalio.testing import WorkflowEnvironment
 
 from activities.backup.backup_removal import PruneActivities
-from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
+from activities.engine.interceptors import ErrorInterceptor, HeartbeatInterceptor
 from activities.engine.registration import collect_activities
 from quorate.backup.catalogue import LATEST, find_backup, load_backup_index
 from quorate.backup.marks import Mark, MarkKind, write_mark
+from quorate.backup_runbooks.backup_checks import find_backup_baseline
+from quorate.backup_runbooks.prune import PruneRequest, PruneResult
+from quorate.backup_runbooks.verify import RUNBOOK, VerifyRequest, VerifyResult, find_due_verifications
+from quorate.common.errors import BadInput
 from quorate.engine.operation_records import RecordFile
-from quorate.errors import BadInput
 from quorate.inventory.backup_policy import Retention
-from quorate.runbooks.backup_shrink_check import find_backup_baseline
-from quorate.runbooks.prune import PruneRequest, PruneResult
-from quorate.runbooks.verify import RUNBOOK, VerifyRequest, VerifyResult, find_due_verifications
 from tests.fakes.store import MemoryStore
 from tests.support.backup_steps import STORE_SETTINGS
 from tests.support.endings import deny_snapshots
@@ -131,7 +130,7 @@ def test_verify_reports_invalid_manifest_as_finding(backups: TwoBackups) -> None
 
 
 def test_verify_starts_with_oldest_proof_and_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.runbooks.verify.VERIFICATIONS_MAX", 2)
+    monkeypatch.setattr("quorate.backup_runbooks.verify.VERIFICATIONS_MAX", 2)
     store = MemoryStore()
     backups = tuple(prod_manifest(minutes=number) for number in range(4))
     for each in backups:

@@ -11,16 +11,16 @@ from temporalio.testing import ActivityEnvironment
 from activities.backup.backup_verification import VerifyActivities
 from activities.cluster.survey import build_listing
 from quorate.backup.catalogue import BackupIndex, load_backup_index
+from quorate.backup_runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
+from quorate.common.errors import Unreachable
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import diagnose_backups
-from quorate.errors import Unreachable
-from quorate.runbooks.verify import VerifyRequest, VerifyResult, VerifyStepInput
 from tests.support.backup_steps import STORE_SETTINGS
 from tests.support.backup_with_bundle import BundleBackup
 from tests.support.cluster_states import HEALTHY
 from tests.support.distribution_clusters import RECIPIENT, build_inventory
 from worker.daemon.monitoring.fleet_observations import reduce_catalogue
-from worker.service.doctor.site_loss import check_site_loss
+from worker.service.doctor.protection import check_site_loss
 
 RELEASED_MARK = re.compile(r"/marks/\d{8}T\d{6}Z-(verified|restored|quarantined|protected|unprotected|pruned)$")
 

@@ -8,9 +8,9 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.advice import advise
-from quorate.errors import BadInput
-from quorate.runbook_table import NODE_COMMANDS
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput
+from quorate.runbooks.table import NODE_COMMANDS, get_runbook
 from worker.cli import status, version
 from worker.cli.common.command_classes import install_help_screens
 from worker.cli.common.context import get_cli_context
@@ -19,13 +19,16 @@ from worker.cli.common.output import OutputForm, print_text
 from worker.cli.views.help_screen import render_help
 from worker.service.inputs import parse_duration_option
 
-# The file of each name has a function of that name, or the group `app`.
 COMMANDS = (
     "status", "init", "inspect", "backup", "changes", "plan", *sorted(NODE_COMMANDS), "defrag", "preflight",
     "approve", "watch", "retry", "skip", "rollback", "abort", "cancel", "adopt", "accept", "operations", "snapshots",
     "drill", "keys", "kit", "schedule", "audit", "report", "hosts", "config", "page", "doctor", "console", "up",
     "reload", "down", "help", "version", "fetch-etcd",
 )  # fmt: skip
+COMMANDS_BY_FILE = {
+    "daemon": ("up", "reload", "down"),
+    "steering": ("watch", "retry", "skip", "rollback", "abort", "cancel", "adopt", "accept"),
+}
 TIMEOUT_S_MAX = 120.0  # a node that needs longer fails the steps of every operation
 OUTPUT_PARAMETERS = ("output", "form")  # names of the parameters that select a command's output format
 
@@ -72,12 +75,20 @@ def is_overview(words: Sequence[str]) -> bool:
 
 
 def add_command(app: typer.Typer, name: str) -> None:
+    """Add the function of that name, or the group `app` of its file."""
     python_name = name.replace("-", "_")
-    module = import_module(f"worker.cli.{python_name}")
+    module = import_module(f"worker.cli.{find_shared_file(name) or python_name}")
     if group := getattr(module, "app", None):
         app.add_typer(group, name=name)
     else:
         app.command(name)(getattr(module, "show_help" if name == "help" else python_name))
+
+
+def find_shared_file(name: str) -> str:
+    """Return the file that a command shares with others of its subject; "" if it has a file of its name."""
+    if name in NODE_COMMANDS:
+        return get_runbook(name).subject
+    return next((file for file, names in COMMANDS_BY_FILE.items() if name in names), "")
 
 
 def print_full_help_and_exit(ctx: typer.Context, is_requested: bool) -> None:

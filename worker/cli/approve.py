@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from worker.cli.common.context import CliContext, get_cli_context
-from worker.cli.common.dry_run import DryRunOption, end_dry_run
+from worker.cli.common.operation_options import DryRunOption, end_dry_run
 from worker.cli.common.operation_query import run_steering_command, send_to_operation
 from worker.cli.common.options import ActorOption, OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_document, print_json, print_text, print_warning
@@ -65,7 +65,7 @@ def approve(
     daemon is lost, use `quorate adopt`.
     """
     from worker.cli.common.approval_signature import sign_approval
-    from worker.service.operations.approval import read_pending_approval, send_approval
+    from worker.service.operations.steering import read_pending_approval, send_approval
 
     cli = get_cli_context(ctx, output)
     if dry_run or not digest:
@@ -86,7 +86,7 @@ def approve(
 def show_awaited_approval(cli: CliContext, operation: str, digest: str, *, dry_run: bool) -> int:
     """Show the awaited approval. Unless that was all that was asked for, fail: nothing has been approved."""
     from worker.cli.views.recorded_outcome import render_record
-    from worker.service.operations.approval import read_pending_approval
+    from worker.service.operations.steering import read_pending_approval
     from worker.service.records.record_lookup import find_record
 
     with cli.open_answer(DecisionAnswer, operation=operation) as answer:
@@ -111,7 +111,7 @@ def show_awaited_approval(cli: CliContext, operation: str, digest: str, *, dry_r
 def print_approval_message(cli: CliContext, operation: str, digest: str) -> int:
     """Print exactly the bytes to sign, and on standard error how to sign them."""
     from quorate.engine.approval import APPROVAL_NAMESPACE
-    from worker.service.operations.approval import advise_handing_in, read_pending_approval
+    from worker.service.operations.steering import advise_handing_in, read_pending_approval
 
     with cli.open_answer(DecisionAnswer, operation=operation, done=ABSENT, message=None) as answer:
         pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.follow import HOUR, OperationFollower, print_result
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
@@ -47,7 +47,7 @@ def backup(
 
     To try the scheduled backup now, use `quorate schedule run-now`.
     """
-    from worker.service.backups.requests import build_backup_failure, prepare_backup
+    from worker.service.backup.requests import build_backup_failure, prepare_backup
 
     cli = get_cli_context(ctx, output)
     with cli.open_answer(BackupAnswer, runbook="backup") as answer:

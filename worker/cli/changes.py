@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.errors import Corrupt
+from quorate.common.errors import Corrupt
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ClusterName, OutputOption, StoreName
 from worker.cli.common.output import OutputForm
@@ -52,7 +52,7 @@ def changes(
     Each entry has an id, by which `quorate undelete` or `quorate revert` undoes it. No daemon is needed. The exit
     code is 7 if a segment of the log is damaged.
     """
-    from quorate.text.times import parse_past_time
+    from quorate.common.times import parse_past_time
     from worker.cli.views.changes import render_changes
     from worker.service.changes import ChangesQuery, list_changes, list_key_versions
     from worker.service.json.changes import ChangesAnswer, build_changes_answer

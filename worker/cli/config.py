@@ -33,7 +33,7 @@ def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int
     """
     from quorate.inventory.fields import join_some
     from worker.inventory_file import find_inventory_path
-    from worker.service.schedules.drill_schedules import find_schedule_mistakes
+    from worker.service.schedules.wanted_schedules import find_schedule_mistakes
     from worker.service.settings import read_settings
 
     cli = get_cli_context(ctx, output)
@@ -71,7 +71,7 @@ def show(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     """
     import yaml
 
-    from worker.service.json.config import inventory_json
+    from worker.service.json.setup import inventory_json
 
     cli = get_cli_context(ctx, output)
     data = inventory_json(cli.read_settings().inventory)

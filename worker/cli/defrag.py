@@ -4,13 +4,12 @@ import asyncio
 
 import typer
 
-from quorate.advice import advise
-from worker.cli.common.confirmation import ask_for_name, check_confirmation
+from quorate.common.advice import advise
 from worker.cli.common.context import get_cli_context
-from worker.cli.common.dry_run import DryRunOption, end_dry_run
-from worker.cli.common.operation_options import ConfirmOption
+from worker.cli.common.operation_options import ConfirmOption, DryRunOption, end_dry_run
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm
+from worker.cli.common.questions import ask_for_name, check_confirmation
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
 
@@ -32,7 +31,7 @@ def defrag(
 
     The exit code is 3 if the data itself nearly fills the quota.
     """
-    from worker.cli.views.defrag import render_defrag_plan, render_defrag_result
+    from worker.cli.views.maintenance import render_defrag_plan, render_defrag_result
     from worker.service.defrag import DefragAnswer, defrag_plan_json, plan_defrag, run_defrag
 
     cli = get_cli_context(ctx, output)

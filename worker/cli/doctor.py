@@ -37,10 +37,9 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     """
     import asyncio
 
-    from worker.cli.views.doctor import render_doctor_checks
-    from worker.cli.views.doctor_junit import render_junit
+    from worker.cli.views.doctor import render_doctor_checks, render_junit
     from worker.service.doctor.run import get_doctor_exit_code, run_doctor
-    from worker.service.json.doctor import build_doctor_answer
+    from worker.service.json.setup import build_doctor_answer
 
     cli = get_cli_context(ctx)
     wiring = cli.build_wiring()

@@ -5,13 +5,12 @@ from typing import Annotated
 
 import typer
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from worker.cli.common.context import get_cli_context
-from worker.cli.common.dry_run import DryRunOption, end_dry_run
 from worker.cli.common.follow import OperationFollower, print_result
-from worker.cli.common.options import ActorOption, ClusterName, OutputOption, WaitTimeoutOption
+from worker.cli.common.operation_options import DryRunOption, end_dry_run
+from worker.cli.common.options import ActorOption, ClusterName, OnMemberOption, OutputOption, WaitTimeoutOption
 from worker.cli.common.output import OutputForm
-from worker.cli.common.sandbox_options import OnMemberOption
 from worker.cli.views.drills import render_drill_list, render_drill_plan, render_due_drills
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option

@@ -2,9 +2,9 @@
 
 import typer
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from worker.cli.common.context import get_cli_context
-from worker.cli.common.diagnosed_advice import replace_inspection
+from worker.cli.common.follow import replace_inspection
 from worker.cli.common.options import ActorOption, ClusterName, EtcdChecksumOption, EtcdReleaseOption, OutputOption
 from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.terminal import format_next, join_lines

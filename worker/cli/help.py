@@ -4,9 +4,9 @@ from typing import Annotated, Any
 
 import typer
 
-from quorate.advice import advise
-from quorate.errors import BadInput
-from worker.cli.common import completion
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput
+from worker.cli.common import options
 from worker.cli.common.output import print_text
 
 CommandWords = Annotated[
@@ -14,7 +14,7 @@ CommandWords = Annotated[
     typer.Argument(
         metavar="[COMMAND]...",
         help="Name the command, such as `restore` or `snapshots ls`. Without it, the usual commands are listed.",
-        autocompletion=completion.complete_commands,
+        autocompletion=options.complete_commands,
     ),
 ]
 

@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from activities.path_checks import is_regular_file
-from quorate.advice import Advice
-from quorate.errors import BadInput, QuorateError
+from quorate.common.advice import Advice
+from quorate.common.errors import BadInput, QuorateError
 from quorate.etcd.published_release import ReleaseSource
-from worker.cli.common.command_line import is_given
-from worker.cli.common.context import CliContext, get_cli_context
-from worker.cli.common.init_questions import TerminalDialog
+from worker.cli.common.context import CliContext, get_cli_context, is_given
 from worker.cli.common.options import ActorOption, EtcdChecksumOption, EtcdReleaseOption, OutputOption
 from worker.cli.common.output import OutputForm
+from worker.cli.common.questions import TerminalDialog
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.setup.dialog import REPEAT
@@ -382,11 +381,15 @@ def run_setup(cli: CliContext, set_up: Callable[[SetupDialog, str], tuple[InitOp
     from worker.cli.views.init import render_init_result
     from worker.inventory_file import Settings
     from worker.service.doctor.diagnosis import has_outage
-    from worker.service.json.init import build_init_answer
+    from worker.service.json.setup import build_init_answer
     from worker.service.setup.cluster_setup import add_outage, diagnose_new_cluster
-    from worker.service.setup.findings import advise_after_init, is_default_inventory, list_findings
-    from worker.service.setup.git_ignore import ignore_private_files
-    from worker.service.setup.webhook import ask_for_webhook
+    from worker.service.setup.findings import (
+        advise_after_init,
+        ignore_private_files,
+        is_default_inventory,
+        list_findings,
+    )
+    from worker.service.setup.options import ask_for_webhook
 
     operation = make_operation_id("init")
     # The questions go to stderr. If that is a file, nobody sees them.

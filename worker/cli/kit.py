@@ -10,7 +10,7 @@ import typer
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm
-from worker.cli.views.kit import render_kit_check, render_kit_export
+from worker.cli.views.keys import render_kit_check, render_kit_export
 from worker.service.answer import Answer
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import parse_duration_option
@@ -60,7 +60,7 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     The kit has the inventory, the host keys, the restore tools, the runbooks, and Quorate with its libraries. It has
     no private key and no password.
     """
-    from worker.service.kit.archive import export_kit
+    from worker.service.kit import export_kit
 
     cli = get_cli_context(ctx, output)
     wiring = cli.build_wiring()
@@ -85,7 +85,7 @@ def check(
     A kit is up to date if a new one would have the same contents. The exit code is 3 if it is outdated, and 7 if it
     is damaged.
     """
-    from worker.service.kit.archive import check_kit, open_kit
+    from worker.service.kit import check_kit, open_kit
 
     cli, older_than_s, kit = get_cli_context(ctx, output), parse_duration_option(older_than), open_kit(file)
     findings = check_kit(cli.build_wiring(), kit, datetime.now(UTC), older_than_s)

@@ -26,8 +26,8 @@ def page(ctx: typer.Context, name: PageName = "", output: OutputOption = OutputF
     """
     from worker.cli.views.page import render_names, render_page
     from worker.service.json.page import build_page_answer, build_page_list
-    from worker.service.kit.wheels import list_pages
-    from worker.service.page_index import read_page_index
+    from worker.service.kit import list_pages
+    from worker.service.pages import read_page_index
 
     cli, index = get_cli_context(ctx, output), read_page_index(list_pages())
     if name:

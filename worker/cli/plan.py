@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.operation_options import (
     SOURCE_PARAMETERS,
@@ -24,7 +24,7 @@ from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.requester import Requester
 
 if TYPE_CHECKING:
-    from quorate.advice import Advice
+    from quorate.common.advice import Advice
     from quorate.engine.plan import Plan
 
 PlanOnlyOption = Annotated[

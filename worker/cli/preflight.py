@@ -4,10 +4,9 @@ from typing import Annotated
 
 import typer
 
-from worker.cli.common import completion
+from worker.cli.common import options
 from worker.cli.common.context import get_cli_context
-from worker.cli.common.dry_run import DryRunOption, end_dry_run
-from worker.cli.common.operation_options import OverrideGateOption, ReasonOption
+from worker.cli.common.operation_options import DryRunOption, OverrideGateOption, ReasonOption, end_dry_run
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, get_colours
 from worker.service.exit_codes import FINDINGS
@@ -19,7 +18,7 @@ MembersArgument = Annotated[
         metavar="[MEMBER]...",
         help="Measure only these members. The default is all members.",
         show_default=False,
-        autocompletion=completion.complete_members,
+        autocompletion=options.complete_members,
     ),
 ]
 HostOption = Annotated[
@@ -59,7 +58,7 @@ def preflight(
 
     To check that a backup and a restore would work, use `quorate doctor`.
     """
-    from worker.cli.views.preflight import render_figures, render_preflight_plan
+    from worker.cli.views.maintenance import render_figures, render_preflight_plan
     from worker.service.preflight import PreflightAnswer, check_overrides, plan_preflight, run_preflight
 
     cli, overrides = get_cli_context(ctx, output), override_gate or ()

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
 
-from worker.cli.common import completion
+from worker.cli.common import options
 from worker.cli.common.command_classes import HelpGroup
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ActorOption, ClusterName, OutputOption
@@ -45,7 +45,7 @@ class ReportGroup(HelpGroup):
         """Offer operations first, because most reports are about one."""
         from typer._click.shell_completion import CompletionItem  # not public: pyproject.toml has a ceiling
 
-        names = completion.complete_operations(cast("typer.Context", ctx), incomplete)
+        names = options.complete_operations(cast("typer.Context", ctx), incomplete)
         return [*(CompletionItem(name) for name in names), *super().shell_complete(ctx, incomplete)]
 
 
@@ -63,7 +63,7 @@ ReportedOperation = Annotated[
     typer.Argument(
         metavar="[OPERATION]",
         help="This is an id from `quorate operations ls`. The default is the last operation that ended.",
-        autocompletion=completion.complete_operations,
+        autocompletion=options.complete_operations,
     ),
 ]
 ReportFormOption = Annotated[

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from worker.cli.common.context import CliContext, get_cli_context
 from worker.cli.common.options import ActorOption, ClusterName, OptionalCluster, OutputOption
 from worker.cli.common.output import OutputForm, print_warning

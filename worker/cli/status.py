@@ -13,8 +13,8 @@ from worker.service.exit_codes import FINDINGS
 from worker.service.settings import gc_disabled
 
 if TYPE_CHECKING:
-    from worker.service.health.fleet import FleetFilter
-    from worker.service.health.overview import Overview
+    from worker.service.diagnosis.fleet import FleetFilter
+    from worker.service.diagnosis.overview import Overview
 
 StateOption = Annotated[
     list[str] | None,
@@ -58,7 +58,7 @@ def status(
     work, use `quorate doctor`.
     """
     with gc_disabled():
-        from worker.service.health.fleet import parse_fleet_filter
+        from worker.service.diagnosis.fleet import parse_fleet_filter
 
         cli = get_cli_context(ctx, output)
         selection = parse_fleet_filter(
@@ -79,8 +79,8 @@ def status(
 
 def load_overview(cli: CliContext, selection: FleetFilter, *, fresh: bool) -> Overview:
     """Use what the daemon knows about a large fleet. Otherwise load the adapters, and ask the nodes."""
-    from worker.service.health.fleet import FEW_CLUSTERS
-    from worker.service.health.fleet_file import read_overview_without_parsing, read_published_overview
+    from worker.service.diagnosis.fleet import FEW_CLUSTERS
+    from worker.service.diagnosis.fleet_file import read_overview_without_parsing, read_published_overview
 
     if not fresh and (overview := read_overview_without_parsing(cli.config, selection)):
         cli.is_inventory_valid = True
@@ -96,6 +96,6 @@ def load_overview(cli: CliContext, selection: FleetFilter, *, fresh: bool) -> Ov
 
     from worker.runtime.store_wiring import CLI_CHAIN
     from worker.runtime.wiring import Wiring
-    from worker.service.health.fresh_overview import read_overview
+    from worker.service.diagnosis.fresh_overview import read_overview
 
     return asyncio.run(read_overview(Wiring(settings, CLI_CHAIN, timeout_s=cli.timeout_s), selection, print_warning))

@@ -1,4 +1,4 @@
-"""`quorate undelete`: create a deleted namespace, or deleted objects, again."""
+"""`quorate undelete` and `quorate revert`: take back a mistake without a restore."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
@@ -7,23 +7,31 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.advice import advise
-from quorate.errors import BadInput
-from worker.cli.common import completion
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput
+from worker.cli.common import options
 from worker.cli.common.context import CliContext, get_cli_context
-from worker.cli.common.moment_options import MOMENT_PARAMETERS, AtOption, RevisionOption, read_moment_choice
 from worker.cli.common.operation_options import SharedOptions, add_shared_options
-from worker.cli.common.options import ClusterName, StoreName, check_one_scope
-from worker.cli.common.sandbox_options import OnMemberOption
+from worker.cli.common.options import (
+    MOMENT_PARAMETERS,
+    AtOption,
+    ClusterName,
+    OnMemberOption,
+    RevisionOption,
+    StoreName,
+    check_one_scope,
+    read_moment_choice,
+)
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationRequest
     from quorate.engine.undeletion import Untouched
-    from worker.service.backups.progress import Progress
+    from worker.service.backup.pull import Progress
     from worker.service.json.undelete import UndeleteAnswer
-    from worker.service.mistakes.undelete import PlannedUndelete
+    from worker.service.undelete.undelete import PlannedUndelete
+
 
 ObjectsArgument = Annotated[
     list[str] | None,
@@ -59,7 +67,7 @@ BackupOption = Annotated[
         "--snapshot",
         metavar="ID",
         help="Read the objects from this backup. By default, Quorate finds the last state before the deletion.",
-        autocompletion=completion.complete_snapshots,
+        autocompletion=options.complete_snapshots,
     ),
 ]
 
@@ -94,21 +102,21 @@ def undelete(
     import asyncio
 
     from quorate.engine.undeletion import UndeleteChoice, Untouched
-    from quorate.runbooks.undelete import RUNBOOK
-    from worker.cli.common.confirmation import ask_for_name, check_confirmation
-    from worker.cli.common.dry_run import advise_real_command, end_dry_run
+    from quorate.undelete.runbook import RUNBOOK
     from worker.cli.common.follow import print_result
+    from worker.cli.common.operation_options import advise_real_command, end_dry_run
     from worker.cli.common.planned_command import check_requester, follow_planned_operation, print_refusal
+    from worker.cli.common.questions import ask_for_name, check_confirmation
     from worker.cli.common.sudo_consent import plan_with_consent
     from worker.cli.views.plan import render_plan
     from worker.service.json.undelete import UndeleteAnswer, build_undelete_plan
-    from worker.service.mistakes.undelete import (
+    from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
+    from worker.service.undelete.undelete import (
         build_undelete_request,
         find_deletion_scope,
         list_source_options,
         plan_undelete,
     )
-    from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
 
     cli = get_cli_context(ctx, shared.output)
     with cli.open_answer(UndeleteAnswer, runbook="undelete", after_refusal=advise("page", "undelete")) as answer:
@@ -165,7 +173,7 @@ def open_planning_progress(cli: CliContext, cluster: str, *, is_exact: bool) -> 
     from worker.cli.common.interrupts import cleanup_on_interrupt
     from worker.cli.common.local_progress import open_local_progress
     from worker.cli.views.backups import REMOVING_NOTICE
-    from worker.service.mistakes.undelete import EXACT_PLANNING_TITLES, PLANNING_TITLES
+    from worker.service.undelete.undelete import EXACT_PLANNING_TITLES, PLANNING_TITLES
 
     titles, place = (EXACT_PLANNING_TITLES, "cluster") if is_exact else (PLANNING_TITLES, "sandbox")
     with (
@@ -195,3 +203,100 @@ def print_unchanged(cli: CliContext, answer: UndeleteAnswer, untouched: Untouche
         text += f"\n{format_next(mending)}"
     cli.print_answer(answer, lambda: text)
     return FINDINGS if untouched.lost else 0
+
+
+RevertObjectsArgument = Annotated[
+    list[str] | None,
+    typer.Argument(
+        metavar="[KIND/NAME | KEY]...",
+        help="Revert these objects, such as `configmap/web`, or these keys under the prefix.",
+        show_default=False,
+    ),
+]
+RevertNamespaceOption = Annotated[
+    str, typer.Option("--namespace", "-n", metavar="NAME", help="Revert objects in this namespace.")
+]
+RevertClusterScopedOption = Annotated[
+    bool, typer.Option("--cluster-scoped", help="Revert objects that have no namespace.")
+]
+RevertPrefixOption = Annotated[
+    str, typer.Option("--prefix", metavar="PREFIX", help="Revert keys under this prefix that are not Kubernetes'.")
+]
+ChangeOption = Annotated[
+    int | None,
+    typer.Option("--change", metavar="N", min=2, help="Undo the change that has this id in `quorate changes`."),
+]
+
+
+@add_shared_options()
+def revert(
+    ctx: typer.Context,
+    cluster: ClusterName,
+    objects: RevertObjectsArgument = None,
+    *,
+    namespace: RevertNamespaceOption = "",
+    cluster_scoped: RevertClusterScopedOption = False,
+    prefix: RevertPrefixOption = "",
+    change: ChangeOption = None,
+    at: AtOption = None,
+    revision: RevisionOption = None,
+    store: StoreName = "",
+    shared: SharedOptions,
+) -> int:
+    """Take objects or keys back to a former version.
+
+    By default, that is the version before a person's last change. Quorate shows the difference first, and writes
+    objects through the API, so that controllers roll them out.
+
+    If the objects were deleted, use `quorate undelete`. To get former versions as files, use `quorate snapshots
+    extract`. To take the whole cluster back, use `quorate restore`. To undo a held operation of Quorate, use `quorate
+    rollback`.
+    """
+    import asyncio
+
+    from quorate.undelete.revert import RUNBOOK, advise_after_revert, get_reversion
+    from worker.cli.common.follow import print_result
+    from worker.cli.common.operation_options import end_dry_run
+    from worker.cli.common.planned_command import check_requester, follow_planned_operation
+    from worker.cli.common.questions import ask_for_name, check_confirmation
+    from worker.cli.common.sudo_consent import plan_with_consent
+    from worker.cli.views.changes import render_differences
+    from worker.cli.views.plan import render_plan
+    from worker.service.json.plans import build_dry_run_plan
+    from worker.service.json.undelete import RevertAnswer, reversion_json
+    from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
+    from worker.service.undelete.revert import RevertQuery, build_revert_request, prepare_revert, read_change_query
+
+    cli = get_cli_context(ctx, shared.output)
+    with cli.open_answer(RevertAnswer, runbook="revert", after_refusal=advise("page", "revert")) as answer:
+        if not change:
+            check_one_scope(namespace, prefix, cluster_scoped=cluster_scoped)
+        elif objects or namespace or cluster_scoped or prefix or at is not None or revision is not None:
+            raise BadInput("--change chooses the objects and their version, so leave out all that names them")
+        query = RevertQuery(namespace, prefix, tuple(dict.fromkeys(objects or ())), read_moment_choice(at, revision))
+        wiring = cli.build_wiring(begins_operation=True)
+        query = read_change_query(wiring, cluster, store, change) if change else query
+        request = build_revert_request(wiring.settings, cluster, shared.requester, query, store=store)
+        if not shared.dry_run:
+            request = replace(request, may_scan=True)
+            check_requester(cli, request)
+            check_confirmation(cli, "revert", cluster, shared.confirm)
+            check_daemon_runs(wiring.settings, has_daemon=asyncio.run(has_free_daemon(wiring.settings, cluster)))
+        planned = plan_with_consent(cli, shared, request, lambda asked: prepare_revert(wiring, asked, query))
+        plan, reversion = planned.plan, get_reversion(planned.request)
+        cli.show_text(lambda: render_differences(planned.differences, cli.style) + render_plan(plan, cli.style))
+        if not reversion.items:
+            text = "\nNothing differs from that version, so nothing was changed."
+            if reversion.left_alone:
+                advice = advise_after_revert(reversion.left_alone)
+                text = f"\nNothing can be reverted, so nothing was changed.\n{format_next(advice)}"
+            answer.update(**reversion_json(reversion), outcome="unchanged", error=None)
+            cli.print_answer(answer, lambda: text)
+            return FINDINGS if reversion.left_alone else 0
+        if shared.dry_run:
+            return end_dry_run(cli, answer, build_dry_run_plan(plan, **reversion_json(reversion)))
+        if not shared.confirm:
+            ask_for_name(cli, RUNBOOK.question, cluster)
+        confirmed = PlannedRequest(planned.request, plan, has_daemon=True)
+        result = follow_planned_operation(cli, wiring.settings, confirmed, shared)
+    return print_result(result, cli)

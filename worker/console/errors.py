@@ -10,8 +10,8 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from temporalio.service import RPCError
 
-from quorate.advice import advise
-from quorate.errors import BadInput, Denied, Missing, QuorateError, StillRunning, Unreachable
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Denied, Missing, QuorateError, StillRunning, Unreachable
 from worker.console.request import ConsoleRequest
 from worker.service.answer import build_error_answer
 

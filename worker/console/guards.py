@@ -1,9 +1,13 @@
 """The checks that every request passes, with or without a login, and the headers of every answer."""
 
 import asyncio
+import math
 import re
 import socket
-from dataclasses import dataclass
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from http import HTTPStatus
 from urllib.parse import parse_qsl
 
@@ -11,7 +15,6 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 
 from quorate.inventory.console_settings import Console, is_loopback
-from worker.console import limits
 
 ANSWER_HEADERS = {
     "Content-Security-Policy": "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; "
@@ -52,10 +55,10 @@ def check_request(request: Request, console: Console) -> Sender:
 
 
 def check_sizes(request: Request) -> None:
-    if len(request.scope["raw_path"]) + len(request.scope["query_string"]) > limits.ADDRESS_BYTES:
-        raise HTTPException(414, f"The address is longer than {limits.ADDRESS_BYTES} bytes.")
-    if sum(len(name) + len(value) for name, value in request.headers.raw) > limits.HEADERS_BYTES:
-        raise HTTPException(431, f"The headers are larger than {limits.HEADERS_BYTES} bytes.")
+    if len(request.scope["raw_path"]) + len(request.scope["query_string"]) > ADDRESS_BYTES:
+        raise HTTPException(414, f"The address is longer than {ADDRESS_BYTES} bytes.")
+    if sum(len(name) + len(value) for name, value in request.headers.raw) > HEADERS_BYTES:
+        raise HTTPException(431, f"The headers are larger than {HEADERS_BYTES} bytes.")
 
 
 def find_origin(request: Request, console: Console, *, is_local: bool) -> str:
@@ -113,17 +116,66 @@ async def read_form(request: Request) -> dict[str, str]:
     """Read a form within the limits of size and time."""
     body = b""
     try:
-        async with asyncio.timeout(limits.RECEIVE_S):
+        async with asyncio.timeout(RECEIVE_S):
             async for chunk in request.stream():
                 body += chunk
-                if len(body) > limits.FORM_BYTES:
-                    message = f"The form is larger than {limits.FORM_BYTES} bytes."
+                if len(body) > FORM_BYTES:
+                    message = f"The form is larger than {FORM_BYTES} bytes."
                     raise HTTPException(413, message, {"Connection": "close"})
     except TimeoutError, ClientDisconnect:
-        raise HTTPException(408, f"The form has not arrived within {limits.RECEIVE_S:g} s.") from None
+        raise HTTPException(408, f"The form has not arrived within {RECEIVE_S:g} s.") from None
     if body and request.headers.get("content-type", "").partition(";")[0].strip().lower() != FORM_TYPE:
         raise HTTPException(415, f"A form has to be sent as {FORM_TYPE}.")
     try:
-        return dict(parse_qsl(body.decode(), True, errors="strict", max_num_fields=limits.FORM_FIELDS))
+        return dict(parse_qsl(body.decode(), True, errors="strict", max_num_fields=FORM_FIELDS))
     except ValueError:
-        raise HTTPException(400, f"A form has to be UTF-8, with at most {limits.FORM_FIELDS} fields.") from None
+        raise HTTPException(400, f"A form has to be UTF-8, with at most {FORM_FIELDS} fields.") from None
+
+
+# Limits of the size and the rate of requests. docs/reference/console.md states them.
+
+ADDRESS_BYTES = 2048  # path and query
+HEADERS_BYTES = 32 * 1024  # a login proxy adds large cookies
+FORM_BYTES, FORM_FIELDS = 16 * 1024, 32
+RECEIVE_S = 10.0  # for each of the TLS handshake, the headers and the form
+ANSWER_S = 60.0
+CONNECTIONS, EVENT_STREAMS = 600, 400
+COUNTED_SENDERS = 4096
+
+
+@dataclass(slots=True)
+class RateLimit:
+    """At most `count` events of one sender in any `period_s` seconds."""
+
+    what: str
+    count: int
+    period_s: float
+    clock: Callable[[], float] = time.monotonic
+    times_by_sender: dict[str, deque[float]] = field(default_factory=dict)  # the most recent sender is the last
+
+    def check_room(self, sender: str) -> None:
+        times = self.times_by_sender.get(sender, ())
+        if len(times) == self.count and (wait_s := math.ceil(next(iter(times)) + self.period_s - self.clock())) > 0:
+            raise HTTPException(
+                HTTPStatus.TOO_MANY_REQUESTS,
+                f"The limit is {self.count} {self.what} in {self.period_s:g} s. Try again in {wait_s} s.",
+                {"Retry-After": str(wait_s)},
+            )
+
+    def count_event(self, sender: str) -> None:
+        self.check_room(sender)
+        times = self.times_by_sender.pop(sender, None) or deque(maxlen=self.count)
+        times.append(self.clock())
+        self.times_by_sender[sender] = times
+        if len(self.times_by_sender) > COUNTED_SENDERS:
+            del self.times_by_sender[next(iter(self.times_by_sender))]
+
+
+class RateLimits:
+    """A person who has logged in is counted by name, so that strangers at the same address cannot lock them out."""
+
+    def __init__(self) -> None:
+        self.anonymous_requests = RateLimit("requests without a login", 100, 10.0)
+        self.requests = RateLimit("requests", 1000, 10.0)
+        self.actions = RateLimit("actions", 30, 60.0)
+        self.failed_logins = RateLimit("failed logins", 5, 60.0)

@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable, Hashable
 
 from temporalio.service import RPCError
 
-from quorate.advice import advise
-from quorate.errors import Missing, NoAnswer, Unreachable
-from quorate.operation_ids import is_operation_id
+from quorate.common.advice import advise
+from quorate.common.errors import Missing, NoAnswer, Unreachable
+from quorate.common.operation_ids import is_operation_id
 from worker.console.request import ConsoleRequest
 from worker.service.console.operation_detail import (
     OperationDetail,
@@ -17,7 +17,7 @@ from worker.service.console.operation_detail import (
     may_be_open,
     query_missing_plan,
 )
-from worker.service.health.fleet import FEW_CLUSTERS
+from worker.service.diagnosis.fleet import FEW_CLUSTERS
 from worker.service.records.record_lookup import find_stored_record, read_local_record
 from worker.state.operation_record import OperationRecord
 

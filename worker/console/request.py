@@ -1,9 +1,15 @@
 """The input of a handler: a request that has passed the guards, and the daemon's services."""
 
+import base64
+import hashlib
+import hmac
+import json
 import re
+import secrets
 import time
 from collections.abc import Awaitable, Callable, Hashable, Mapping
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from http import HTTPStatus
 from urllib.parse import quote, urlencode
@@ -13,22 +19,18 @@ from starlette.datastructures import QueryParams
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, RedirectResponse, Response
 
-from quorate.advice import NO_ADVICE, Advice
-from quorate.errors import BadInput
-from quorate.ssh_signatures import format_fingerprint
-from worker.console.events import EventStreams
-from worker.console.guards import Sender
-from worker.console.limits import RateLimits
-from worker.console.read_cache import ReadCache
+from quorate.common.advice import NO_ADVICE, Advice
+from quorate.common.errors import BadInput
+from quorate.common.ssh_signatures import format_fingerprint
+from worker.console.events import EventStreams, ReadCache
+from worker.console.guards import RateLimits, Sender
 from worker.console.rendering import TEMPLATES
-from worker.console.sessions import Sessions
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient, get_version
 from worker.runtime.wiring import Wiring
-from worker.service.console.access import LINK, PROXY, ConsolePeople, Person
+from worker.service.console.access import LINK, PROXY, ConsolePeople, PasskeyLogins, Person
 from worker.service.console.named_commands import add_actor
-from worker.service.console.passkey_login import PasskeyLogins
-from worker.service.health.fleet import Fleet, FleetSource
+from worker.service.diagnosis.fleet import Fleet, FleetSource
 from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.store_reads import StoreReads
 from worker.state.console_logins import ConsoleLogins, LoginGrant
@@ -176,3 +178,57 @@ class ConsoleRequest:
     async def read_cached[T](self, key: Hashable, max_age_s: float, read: Callable[[], Awaitable[T]]) -> T:
         """Share a read with all other requests. Every action empties the cache."""
         return await self.backend.cache.read_value(key, max_age_s, read)
+
+
+# Sessions: a cookie that names a person, and that is signed with a key of the state directory.
+
+SESSION_S = 12 * 3600
+
+
+class Sessions:
+    def __init__(self, logins: ConsoleLogins) -> None:
+        self.logins = logins
+        self._key = logins.load_session_key()
+        self._ended: set[str] = set()
+
+    def start_session(self, response: Response, *, origin: str, name: str, login: str, fingerprint: str) -> None:
+        session = LoginGrant(name, login, time.time() + SESSION_S, fingerprint, secrets.token_hex(16))
+        if fingerprint:
+            with suppress(OSError):  # a full disk keeps nobody out
+                self.logins.add_session(session)
+        set_cookie(response, origin, self.encode_session(session, origin), SESSION_S)
+
+    def end_session(self, response: Response, origin: str, session: LoginGrant) -> None:
+        """Remove the cookie, and refuse every copy of it."""
+        self._ended.add(session.id)
+        with suppress(OSError):  # on a full disk, the session stays ended until the daemon starts again
+            self.logins.end_session(session)
+        set_cookie(response, origin, "", 0)
+
+    def encode_session(self, session: LoginGrant, origin: str) -> str:
+        payload = base64.urlsafe_b64encode(json.dumps(asdict(session)).encode()).decode().rstrip("=")
+        return f"{payload}.{self._sign(payload, origin)}"
+
+    def read_session(self, cookies: Mapping[str, str], origin: str) -> LoginGrant | None:
+        """Return the session; None unless its cookie is genuine, was made for this origin, and is still valid."""
+        payload, _, signature = cookies.get(format_cookie_name(origin), "").partition(".")
+        if not hmac.compare_digest(signature.encode(), self._sign(payload, origin).encode()):
+            return None
+        session = LoginGrant(**json.loads(base64.urlsafe_b64decode(f"{payload}==")))
+        has_ended = session.id in self._ended or self.logins.has_ended(session)
+        return session if time.time() < session.expires_at and not has_ended else None
+
+    def _sign(self, payload: str, origin: str) -> str:
+        return hmac.new(self._key, f"{origin} {payload}".encode(), "sha256").hexdigest()
+
+
+def format_cookie_name(origin: str) -> str:
+    """Name the cookie after the origin, because a browser shares cookies between the ports of a host."""
+    prefix = "__Host-" if origin.startswith("https:") else ""
+    return f"{prefix}quorate-{hashlib.sha256(origin.encode()).hexdigest()[:8]}"
+
+
+def set_cookie(response: Response, origin: str, value: str, max_age_s: int) -> None:
+    # With `SameSite=Strict`, a link in a chat would open the console logged out.
+    name, is_secure = format_cookie_name(origin), origin.startswith("https:")
+    response.set_cookie(name, value, max_age_s, secure=is_secure, httponly=True, samesite="lax")

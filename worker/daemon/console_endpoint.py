@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from quorate.inventory.console_settings import Console
 from worker.daemon.process import health
 from worker.runtime import daemon_status
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
-from worker.service.health.cluster_summary import ClusterSummary
-from worker.service.health.fleet import Fleet, FleetSource
+from worker.service.diagnosis.cluster_summary import ClusterSummary
+from worker.service.diagnosis.fleet import Fleet, FleetSource
 
 if TYPE_CHECKING:  # a daemon without a console does not load its libraries
     from worker.console.request import ConsoleBackend

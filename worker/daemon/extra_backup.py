@@ -1,11 +1,11 @@
 """Start a backup that the daemon itself needs."""
 
-from activities.backup.preflight import find_running_operation, find_start_refusal
-from quorate.errors import Busy
-from quorate.runbooks.backup import BACKUP_WORKFLOW
+from activities.backup.scheduled_run import find_running_operation, find_start_refusal
+from quorate.backup_runbooks.backup import BACKUP_WORKFLOW
+from quorate.common.errors import Busy
 from worker.runtime.operation_status import OperationRun
 from worker.runtime.operations_client import OperationsClient
-from worker.service.backups.requests import prepare_backup
+from worker.service.backup.requests import prepare_backup
 
 
 async def start_extra_backup(operations: OperationsClient, cluster: str, actor: str) -> OperationRun:

@@ -16,19 +16,18 @@ from temporalio.service import RPCError
 from activities.cluster.queries import ask_all
 from activities.cluster.survey import has_leader
 from activities.engine.store_wrappers import TimeLimitedStore
+from quorate.admission.scheduled_runs import FAILED_OUTCOME, FOLLOWER_ACTOR, SKIPPED_OUTCOME
 from quorate.backup.catalogue import select_manifests
-from quorate.backup.cluster_listing import list_cluster_objects
-from quorate.errors import Busy, QuorateError, Unreachable
+from quorate.backup.store_listing import list_cluster_objects
+from quorate.backup_runbooks.backup import BACKUP_WORKFLOW, BackupResult
+from quorate.common.errors import Busy, QuorateError, Unreachable
 from quorate.etcd.members import EtcdStatus, build_etcd_target
-from quorate.runbook_table import get_lock
-from quorate.runbooks.backup import BACKUP_WORKFLOW, BackupResult
-from quorate.schedule.due_runs import FAILED_OUTCOME, FOLLOWER_ACTOR, SKIPPED_OUTCOME
+from quorate.runbooks.table import get_lock
 from worker.daemon.monitoring.pacing import Pacing, get_pacing
-from worker.runtime.concurrent_queries import AT_ONCE
-from worker.runtime.first_backup_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups
+from worker.runtime.daemon_status import NOT_STARTED, RUNNING, FirstBackup, write_first_backups
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
-from worker.runtime.temporal_connection import ANSWER_TIMEOUT
+from worker.runtime.temporal_connection import ANSWER_TIMEOUT, AT_ONCE
 from worker.runtime.wiring import Wiring
 from worker.service.schedules.schedule_status import ScheduleRun, ScheduleStatus, read_schedule_status
 

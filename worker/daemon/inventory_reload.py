@@ -14,17 +14,17 @@ from typing import Protocol
 import structlog
 
 from quorate.admission.inventory_edits import (
+    find_removals,
+    find_removals_in_text,
     keep_start_fields,
     list_changed_fields,
+    list_people,
     list_weakening_edits,
     merge_protections,
 )
-from quorate.admission.removed_people import find_removals, find_removals_in_text, list_people
 from quorate.inventory.assembly import assemble_inventory
 from worker.daemon.process.task_threads import poll_in_thread
-from worker.included_files import read_included
-from worker.inventory_file import Settings, load_settings
-from worker.inventory_versions import FileVersions, WatchedFiles
+from worker.inventory_file import FileVersions, Settings, WatchedFiles, load_settings, read_included
 from worker.runtime.inventory_status import (
     APPLIED,
     BROKEN,

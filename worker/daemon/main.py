@@ -14,27 +14,24 @@ from typing import Any
 import structlog
 
 from activities.durable_files import make_private_directory
-from quorate.errors import Busy, Unreachable
+from quorate.common.errors import Busy, Unreachable
+from quorate.common.times import format_compact_time
 from quorate.inventory.daemon_settings import Metrics
-from quorate.text.times import format_compact_time
 from worker.daemon.console_endpoint import ConsoleEndpoint
-from worker.daemon.continuous.chain_backups import ChainBackups
-from worker.daemon.continuous.followers import run_followers
-from worker.daemon.continuous.shared_followers import SharedFollowers
+from worker.daemon.continuous import ChainBackups, SharedFollowers, run_followers
 from worker.daemon.first_backup import FirstBackups
 from worker.daemon.inventory_reload import InventoryInForce, InventoryWatch
 from worker.daemon.monitoring import monitor
+from worker.daemon.monitoring.backup_watches import keep_sending_objects
 from worker.daemon.monitoring.metrics_server import MetricBoard, serve_metrics
-from worker.daemon.monitoring.unsent_watch import keep_sending_objects
 from worker.daemon.process.health import DaemonReadiness, notify_systemd, watch_health
 from worker.daemon.process.logging_setup import configure_logging, configure_temporal_logging
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.leadership import DaemonLeadership, DaemonLease, run_candidate
-from worker.daemon.temporal.namespace import build_worker_identity, claim_names, is_shared
-from worker.daemon.temporal.other_inventories import refuse_collisions
-from worker.daemon.temporal.replay_check import refuse_incompatible_operations
+from worker.daemon.temporal.namespace import build_worker_identity, claim_names, is_shared, refuse_collisions
+from worker.daemon.temporal.registry import refuse_incompatible_operations
 from worker.daemon.temporal.schedules import ScheduleKeeper
 from worker.daemon.temporal.server_connection import connect_to_server
 from worker.daemon.temporal.task_queues import GRACE, build_workers

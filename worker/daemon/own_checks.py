@@ -8,17 +8,17 @@ from functools import partial
 from pathlib import Path
 
 from activities.adapters.etcd.range_server import serve_ranges
+from activities.adapters.http import request_status
 from activities.adapters.local.check_commands import run_check_command
 from activities.adapters.tls import build_tls_context
-from activities.adapters.webhooks import request_status
 from activities.drill.own_checks import OwnCheckActivities
 from activities.drill.sandbox_session import ServedBackup
+from quorate.common.errors import BadInput, Denied, Unreachable
 from quorate.drill.own_checks import CheckTry
-from quorate.errors import BadInput, Denied, Unreachable
 from quorate.inventory.drill_policy import OwnCheck
 from worker.runtime.proxies import find_proxy
 from worker.runtime.wiring import Wiring
-from worker.service.backups.browse import open_kubeconfig
+from worker.service.backup.browse import open_kubeconfig
 
 
 def build_check_activities(wiring: Wiring) -> OwnCheckActivities:

@@ -19,15 +19,15 @@ from temporalio.client import Client, WorkflowHistory
 from temporalio.service import RPCError
 
 from activities.durable_files import make_private_directory, replace_file
-from activities.engine.chain_heads import collect_heads
+from activities.engine.worker_audit import collect_heads
 from activities.path_checks import is_directory, path_exists
-from quorate.audit import find_broken_records, is_chain_sealed
+from quorate.common.audit import find_broken_records, is_chain_sealed
+from quorate.common.errors import AlreadyThere, Corrupt, QuorateError, Unreachable
+from quorate.common.input_files import limit_chunks
+from quorate.common.operation_ids import is_operation_id
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY, get_record_directory
-from quorate.errors import AlreadyThere, Corrupt, QuorateError, Unreachable
-from quorate.operation_ids import is_operation_id
 from quorate.ports import ObjectStore
-from quorate.size_limits import limit_chunks
 from worker.runtime.operations_client import OperationRun, OperationsClient
 from worker.runtime.wiring import Wiring
 from worker.service.records.record_lookup import read_local_record

@@ -7,13 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import structlog
 
+from activities.adapters.http import HttpWebhooks
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.adapters.webhooks import HttpWebhooks
-from quorate.errors import QuorateError, Refusal
+from quorate.common.errors import QuorateError, Refusal
 from quorate.inventory.daemon_settings import Webhook
 from quorate.monitoring.incidents import format_incident
-from quorate.monitoring.notifications import REMIND_S, build_obstacle_notification
-from quorate.monitoring.obstacles import BackupObstacle
+from quorate.monitoring.notifications import REMIND_S, BackupObstacle, build_obstacle_notification
 from worker.daemon.monitoring.webhook_notifications import (
     OUTBOX_FILE,
     NotificationOutbox,

@@ -21,14 +21,15 @@ from typing import NoReturn
 
 import structlog
 
+from activities.adapters.http import HttpWebhooks
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.adapters.webhooks import HttpWebhooks
-from quorate.errors import QuorateError, Refusal
+from quorate.common.errors import QuorateError, Refusal
 from quorate.inventory.daemon_settings import Notify, Webhook
 from quorate.monitoring.incidents import format_incident
-from quorate.monitoring.notifications import Notification, build_obstacle_notification
-from quorate.monitoring.obstacles import BackupObstacle
-from worker.daemon.monitoring.webhook_notifications import post_notification
+from quorate.monitoring.notifications import BackupObstacle, Notification, build_obstacle_notification
+from worker.daemon.monitoring.webhook_notifications import (
+    post_notification,
+)
 from worker.daemon.process.logging_setup import configure_logging
 from worker.inventory_file import Settings
 from worker.runtime.daemon_status import LOCK_FILE

@@ -18,8 +18,7 @@ from activities.durable_files import PRIVATE_MODE, replace_file, sync_directory
 from activities.path_checks import is_directory
 from quorate.backup.recovery_kit import list_secret_references
 from worker.inventory_file import Settings
-from worker.runtime.daemon_service import BOOT_UNIT_PREFIX, find_owning_unit
-from worker.runtime.daemon_status import get_log_path
+from worker.runtime.daemon_status import BOOT_UNIT_PREFIX, find_owning_unit, get_log_path
 
 ENVIRONMENT_FILE = "daemon.environment"  # in the state directory; every account can read the variables of a unit
 # These say where programs, settings and credentials are. The credentials themselves are not written to disk.

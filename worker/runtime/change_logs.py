@@ -9,10 +9,10 @@ from activities.continuous.change_log import ChangeLog
 from activities.continuous.log_mirrors import LogMirror, MirroredLog
 from activities.continuous.log_upkeep import LogUpkeep, UpkeepResult
 from activities.engine.store_group import StoreGroup
-from activities.engine.undelivered_files import UndeliveredFiles
+from activities.engine.unsent_objects import UndeliveredFiles
+from quorate.common.errors import QuorateError
 from quorate.engine.operation import OperationRequest
 from quorate.engine.operation_records import find_used_snapshots
-from quorate.errors import QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore
 from worker.inventory_file import Settings

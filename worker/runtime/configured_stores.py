@@ -8,18 +8,17 @@ from pathlib import Path
 from activities.adapters.stores.directory_store import DirectoryStore
 from activities.continuous.spool import SPOOL_FOLDER, StoreWithSpool
 from activities.engine.damage_marks import StoreWithDamageMarks
-from activities.engine.store_group import OpenStore, StoreGroup, ask_stores
-from activities.engine.store_watch import StoreProbe, WatchedStore
+from activities.engine.store_group import OpenStore, StoreGroup, StoreProbe, WatchedStore, ask_stores
 from activities.engine.store_wrappers import CacheInvalidatingStore, TimeLimitedStore, TrackedStore
 from activities.engine.unsent_objects import StoreWithUnsent, get_unsent_directory, send_objects
 from activities.links import MeasuredLinks
-from quorate.backup.merged_index import describe_unread_store
+from quorate.backup.store_listing import describe_unread_store
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.link import SURVEY_ROUND_TRIPS
 from quorate.continuous.segment import LOG_FOLDER
 from quorate.inventory.models import Inventory
 from quorate.inventory.stores import Store
-from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import KeySigner, ObjectStore, StoreCache
-from quorate.text.control_characters import show_on_one_line
 
 UNSENT_RESERVE_BYTES = 128 << 20  # for the audit trail and Temporal, which share the state disk
 PROBE_FOLDER = "probe/"  # beside the backups of a cluster; nothing is ever written there

@@ -7,12 +7,12 @@ from urllib.parse import parse_qs
 
 from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
 
-from activities.adapters.local.kubeconfig_files import read_kubeconfig
-from quorate.errors import QuorateError
+from activities.adapters.local.credential_files import read_kubeconfig
+from quorate.common.errors import QuorateError
 from quorate.inventory.models import Cluster, Inventory
 from quorate.kubernetes.kubeconfig import read_token_expiry
 from quorate.node.facts.certificates import Certificate, list_in_use
-from quorate.node.tls.authority_files import PEM_BLOCK
+from quorate.node.tls.leaf_renewal import PEM_BLOCK
 from quorate.ports import Certificates, SecretResolver
 from quorate.remote.command import list_ssh_certificates
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.inventory.fields import join_some
 from worker.inventory_file import HasState, salvage_settings

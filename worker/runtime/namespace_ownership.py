@@ -4,7 +4,7 @@ import secrets
 from dataclasses import dataclass
 
 from activities.path_checks import path_exists
-from quorate.schedule.temporal_names import ServerNames
+from quorate.engine.temporal_names import ServerNames
 from worker.inventory_file import HasState, Settings
 from worker.state.state_files import read_json_object, write_json_file
 

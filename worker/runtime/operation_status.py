@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorate.runbook import Lock, Runbook
-from quorate.runbook_table import find_runbook, get_lock, moves_backups
+from quorate.runbooks.row import Lock, Runbook
+from quorate.runbooks.table import find_runbook, get_lock, moves_backups
 
 if TYPE_CHECKING:  # it would delay the start of an operation
     from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress

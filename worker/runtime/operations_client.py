@@ -32,9 +32,8 @@ from temporalio.exceptions import ApplicationError, WorkflowAlreadyStartedError
 from temporalio.runtime import Runtime, TelemetryConfig
 from temporalio.service import RPCError, RPCStatusCode
 
-from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
-from quorate.engine.procedure import load_procedure
-from quorate.errors import (
+from quorate.common.advice import NO_ADVICE, Advice, advise, decode_advice
+from quorate.common.errors import (
     BadInput,
     Busy,
     Denied,
@@ -47,14 +46,14 @@ from quorate.errors import (
     Unreachable,
     list_error_kinds,
 )
-from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
-from quorate.runbook import Lock, RunbookResult
-from quorate.runbook_table import get_abilities, get_lock, get_runbook, moves_backups
-from quorate.schedule.temporal_names import ServerNames
+from quorate.engine.procedure import load_procedure
+from quorate.engine.temporal_names import ServerNames
+from quorate.inventory.daemon_settings import LARGE_FLEET_ABOVE
+from quorate.runbooks.row import Lock, RunbookResult
+from quorate.runbooks.table import get_abilities, get_lock, get_runbook, moves_backups
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 from worker.runtime.activity_status import read_activities
-from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operation_status import OperationRun as OperationRun  # noqa: PLC0414 - the client returns it
 from worker.runtime.operation_status import OperationStatus as OperationStatus  # noqa: PLC0414
@@ -66,15 +65,16 @@ from worker.runtime.temporal_connection import (
     build_search_attributes,
     connect_temporal,
     explain_full_server_disk,
+    query_few_at_once,
 )
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
-from worker.state import state_disk
+from worker.state import state_directory
 from worker.state.state_files import read_json_object
 from workflows.timeouts import describe_failure
 
 if TYPE_CHECKING:
+    from quorate.backup_runbooks.backup import BackupProgress
     from quorate.engine.operation import OperationProgress
-    from quorate.runbooks.backup import BackupProgress
 
 STATUS_TIMEOUT = timedelta(seconds=2)
 ANSWER_TIMEOUT = timedelta(seconds=30)
@@ -208,7 +208,8 @@ class OperationsClient:
         """Refuse if the embedded server cannot write. It would still start an operation if its log had space left."""
         if reason := explain_full_server_disk(self.settings):
             raise Unreachable(
-                f"{operation} was not started: {reason}", next=state_disk.advise_freeing_disk(self.settings.state)
+                f"{operation} was not started: {reason}",
+                next=state_directory.advise_freeing_disk(self.settings.state),
             )
 
     async def list_pollers(self, names: ServerNames) -> tuple[str, ...]:
@@ -391,8 +392,8 @@ class OperationsClient:
 
     async def query_progress(self, run: OperationRun) -> OperationProgress | None:
         """Query the progress; None if no worker answers."""
+        from quorate.backup_runbooks.backup import BackupProgress
         from quorate.engine.operation import OperationProgress
-        from quorate.runbooks.backup import BackupProgress
 
         result_type: Any = BackupProgress if get_abilities(run.kind).stores_backup else OperationProgress
         try:
@@ -503,8 +504,8 @@ def finish_running_step(progress: OperationProgress) -> OperationProgress:
 
 def convert_backup_progress(progress: BackupProgress) -> OperationProgress:
     """Convert the progress of a backup, which has one step at a time on one node."""
+    from quorate.backup_runbooks.backup import BACKUP_STEPS
     from quorate.engine.operation import OperationProgress, StepRecord
-    from quorate.runbooks.backup import BACKUP_STEPS
 
     done_steps = tuple(StepRecord(step.key, "cluster", "done") for step in BACKUP_STEPS[: progress.number - 1])
     return OperationProgress(

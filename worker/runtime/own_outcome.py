@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from activities.path_checks import path_exists
-from quorate.errors import Failed, QuorateError
+from quorate.common.errors import Failed, QuorateError
 from worker.state.state_files import write_json_file
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ public API, which never changes them.
 import json
 from urllib.parse import quote
 
-from quorate.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_integers
-from quorate.schedule.temporal_names import DUE_WORKFLOWS, ServerNames
+from quorate.common.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_integers
+from quorate.engine.temporal_names import DUE_WORKFLOWS, ServerNames
 from worker.inventory_file import HasState
 from worker.runtime.daemon_status import is_daemon_ready, read_daemon_record
 from worker.runtime.namespace_ownership import read_recorded_ownership

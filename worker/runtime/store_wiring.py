@@ -6,22 +6,27 @@ Commands that only read records or list backups use it alone, so they load nothi
 import os
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from importlib import metadata
+from typing import TYPE_CHECKING
 
-from activities.adapters.crypto.signature_check import SshSignatures
-from activities.adapters.crypto.signing_key import Ed25519SigningKey, find_public_key, load_signing_key
+from activities.adapters.crypto.signatures import Ed25519SigningKey, SshSignatures, find_public_key, load_signing_key
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.adapters.stores.kinds import StoreAdapters
-from activities.engine.store_watch import StoreProbe
+from activities.engine.store_group import StoreProbe
 from activities.engine.store_wrappers import ANSWER_S
 from activities.links import LINKS_FILE, MeasuredLinks
 from quorate.backup.signers import TrustedSigners
+from quorate.common.errors import Denied
 from quorate.inventory.stores import Store
 from quorate.ports import SecretResolver, StoreCache
 from worker.inventory_file import Settings
-from worker.runtime.azure_extra import load_azure_stores
 from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.state.store_cache import open_store_cache
+
+if TYPE_CHECKING:
+    from activities.adapters.stores.azure_clients import AzureStores
+
 
 CLI_CHAIN = "cli"  # audit chain of commands
 
@@ -87,3 +92,33 @@ class StoreWiring:
     @cached_property
     def store_cache(self) -> StoreCache:
         return open_store_cache(self.settings)
+
+
+# Load the adapter of Azure Blob Storage, whose libraries come with the extra `azure`.
+
+AZURE_EXTRA = "azure"
+AZURE_PACKAGES = {"azure-identity": "1.27", "azure-storage-blob": "12.31"}  # lowest versions, as in pyproject.toml
+
+
+def load_azure_stores(secrets: SecretResolver) -> AzureStores:
+    require_azure_extra()
+    from activities.adapters.stores.azure_clients import AzureStores
+
+    return AzureStores(secrets)
+
+
+def require_azure_extra() -> None:
+    """Raise Denied unless the libraries are installed. It loads none of them."""
+    try:
+        for name in AZURE_PACKAGES:
+            metadata.distribution(name)
+    except metadata.PackageNotFoundError:
+        from worker.runtime.temporal_server import advise_install
+
+        first, *others = (f"{name}>={version}" for name, version in AZURE_PACKAGES.items())
+        raise Denied(
+            f"a store in Azure needs the extra `azure` of Quorate: install {' and '.join(AZURE_PACKAGES)}",
+            next=advise_install(first, comment="or install Quorate again, as '.[server,azure]'").with_arguments(
+                *others
+            ),
+        ) from None

@@ -3,7 +3,7 @@
 import asyncio
 import re
 import zlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any
 
@@ -18,11 +18,11 @@ from temporalio.converter import CompositePayloadConverter, DataConverter
 from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
-from quorate.advice import Advice
-from quorate.errors import Denied, Unreachable
+from quorate.common.advice import Advice
+from quorate.common.errors import Denied, Unreachable
 from worker.inventory_file import Settings
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES, get_socket_path, read_last_server
-from worker.state import state_disk
+from worker.state import state_directory
 
 RPC_TIMEOUT = timedelta(seconds=5)
 CONNECT_S = 15.0  # a server that accepts connections but never answers would block forever
@@ -169,7 +169,7 @@ def build_refused_error(settings: Settings, address: str, error: RPCError) -> Un
     if disk_problem := explain_full_server_disk(settings):
         return Unreachable(
             f"Temporal at {address}: {error.message}; {disk_problem}",
-            next=state_disk.advise_freeing_disk(settings.state),
+            next=state_directory.advise_freeing_disk(settings.state),
         )
     if error.status in NO_ANSWER_CODES:
         return build_silent_error(settings, address)
@@ -181,7 +181,7 @@ def build_refused_error(settings: Settings, address: str, error: RPCError) -> Un
 
 def explain_full_server_disk(settings: Settings) -> str:
     """Say why the embedded server cannot write; empty if it can, or if the server is external."""
-    return "" if settings.inventory.temporal.address else state_disk.explain_full_disk(settings.state)
+    return "" if settings.inventory.temporal.address else state_directory.explain_full_disk(settings.state)
 
 
 def advise_daemon_start(settings: Settings, condition: str) -> Advice:
@@ -249,3 +249,21 @@ async def build_search_attributes(client: Client, values: Mapping[str, str]) -> 
         if name in available
     ]
     return TypedSearchAttributes(pairs)
+
+
+# Query a server about every cluster, a few requests at a time, because each has a deadline of its own.
+
+AT_ONCE = 16
+
+
+async def query_few_at_once[Q, A](
+    query: Callable[[Q], Awaitable[A]], arguments: Iterable[Q], at_once: int = AT_ONCE
+) -> tuple[A, ...]:
+    """Query with each argument, and return the answers in the same order."""
+    semaphore = asyncio.Semaphore(at_once)
+
+    async def wait_and_query(argument: Q) -> A:
+        async with semaphore:
+            return await query(argument)
+
+    return tuple(await asyncio.gather(*(wait_and_query(each) for each in arguments)))

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from activities.adapters.crypto.age import PyrageCipher
-from activities.adapters.crypto.signature_check import SshSignatures
+from activities.adapters.crypto.signatures import SshSignatures
 from activities.adapters.crypto.x509 import X509Reader
 from activities.adapters.etcd.client import LOOK_S, GrpcEtcds
 from activities.adapters.etcd.connection import CALL_S
@@ -23,50 +23,46 @@ from activities.adapters.ssh.proxy import choose_proxy_shell
 from activities.adapters.ssh.rate_probe import measure_rate
 from activities.attempt import report_progress
 from activities.cluster.cached_backup_index import CachedBackupIndex
-from activities.cluster.link_survey import LinkSurveyor
-from activities.cluster.restore_survey import RestoreSurveyor
+from activities.cluster.link_watch import LinkSurveyor
+from activities.cluster.queries import ForwardedDisks, ForwardedEtcds, forwarding_refusal
 from activities.cluster.snapshot_files import SnapshotFiles
 from activities.cluster.survey import PatientClients, SurveyTimeouts, ignore_message
-from activities.cluster.tunnels import ForwardedDisks, ForwardedEtcds, forwarding_refusal
 from activities.engine.audited import AuditWriter
-from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services
-from activities.engine.step_tracker import track_nothing
-from activities.engine.undelivered_files import UndeliveredFiles
-from activities.engine.unsent_objects import UnsentSender
+from activities.engine.services import DEFAULT_FOLD_DIRECTORY, Services, build_services, track_nothing
+from activities.engine.unsent_objects import UndeliveredFiles, UnsentSender
+from activities.restore.survey import RestoreSurveyor
 from quorate.backup.catalogue import BackupIndex
-from quorate.backup.mark_signatures import MarkCheck
-from quorate.backup.merged_index import merge_indexes
+from quorate.backup.signatures import MarkCheck
+from quorate.backup.store_listing import merge_indexes
 from quorate.cluster.late_answers import LONGER_LOOK_S
 from quorate.cluster.state import NotedSetback, WriteStop
+from quorate.continuous.changes import RestoredState
 from quorate.continuous.follower_state import FollowerState
-from quorate.continuous.restored_state import RestoredState
 from quorate.engine.operation_records import get_type_adapter
 from quorate.inventory.models import Cluster
 from quorate.inventory.stores import Store as StoreSettings
 from quorate.ports import ObjectStore, SecretResolver
 from quorate.remote.command import Node, Ticket, has_proxy_command
-from quorate.restore.untried_distributions import list_tried_distributions
-from quorate.runbook import Runbook, Survey
+from quorate.restore.distributions import list_tried_distributions
+from quorate.runbooks.row import Runbook, Survey
 from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.runtime.own_outcome import seal_outcome
 from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
-from worker.state.cluster_notes import ClusterNotes
-from worker.state.follower_states import read_follower_states
-from worker.state.left_out_records import LeftOutRecords, has_operation_finished
-from worker.state.passed_drills import list_drilled_clusters
-from worker.state.recent_restores import has_restored_id, read_failed_restores
+from worker.state.daemon_notes import ClusterNotes, read_follower_states
+from worker.state.recorded_facts import has_restored_id, list_drilled_clusters, read_failed_restores
+from worker.state.recorded_nodes import LeftOutRecords, has_operation_finished
 from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_gaps import read_store_gaps
 
 if TYPE_CHECKING:
-    from activities.adapters.crypto.x509_renewal import X509Composer
+    from activities.adapters.crypto.x509 import X509Composer
     from activities.adapters.etcd.metrics import EtcdMetrics
     from activities.adapters.etcd.watch import GrpcWatchedMembers
+    from activities.adapters.http import HttpWebhooks
     from activities.adapters.kube_api import KubeApis
     from activities.adapters.local.credential_files import LocalCredentialFiles
     from activities.adapters.local.release_files import LocalReleases
-    from activities.adapters.webhooks import HttpWebhooks
     from activities.backup.backup_removal import PruneActivities
     from activities.backup.backup_verification import VerifyActivities
     from activities.backup.snapshot_import import SnapshotImport
@@ -76,21 +72,21 @@ if TYPE_CHECKING:
     from activities.cluster.fresh_plans import FreshPlans
     from activities.cluster.health_details import HealthDetails
     from activities.cluster.host_key_trust import HostKeyTrust
-    from activities.cluster.plan_activities import PlanActivities
     from activities.continuous.change_log import ChangeLog, KnownRecords
     from activities.continuous.log_upkeep import UpkeepResult
     from activities.drill.sandbox_session import SandboxSession
     from activities.engine.record_writer import RecordWriter
-    from activities.engine.run_events import RunEvents
-    from activities.engine.step_tracker import StepTracker
-    from activities.site.bundle_opening import BundleOpener
+    from activities.engine.services import StepTracker
+    from activities.engine.worker_audit import RunEvents
+    from activities.planning import PlanActivities
+    from activities.restore.site.survey import BundleOpener
     from activities.undelete.exact_activities import ExactActivities
     from activities.undelete.fenced_activities import FencedActivities
     from activities.undelete.handover import ObjectHandover
     from activities.undelete.prefix_activities import PrefixActivities
     from activities.undelete.revert_activities import RevertActivities
     from activities.undelete.undelete_activities import UndeleteActivities
-    from quorate.backup.undelivered import StoreGap
+    from quorate.backup.store_listing import StoreGap
     from quorate.cluster.state import Lineage
     from quorate.continuous.follower_state import FollowerState
     from quorate.engine.operation import OperationRequest
@@ -126,7 +122,7 @@ class Wiring(StoreWiring):
 
     @cached_property
     def run_events(self) -> RunEvents:
-        from activities.engine.run_events import RunEvents
+        from activities.engine.worker_audit import RunEvents
 
         return RunEvents()
 
@@ -304,7 +300,7 @@ class Wiring(StoreWiring):
         return ClusterNotes(self.settings.state, "setback", get_type_adapter(NotedSetback))
 
     def _plan_site_restore(self, surveyor: RestoreSurveyor, request: OperationRequest[Any]) -> Plan:
-        from activities.site.site_survey import SiteSurveyor
+        from activities.restore.site.survey import SiteSurveyor
 
         return SiteSurveyor(
             surveyor=surveyor, opener=self.bundle_opener, clusters=self.settings.inventory.clusters
@@ -312,8 +308,8 @@ class Wiring(StoreWiring):
 
     @cached_property
     def bundle_opener(self) -> BundleOpener:
-        from activities.adapters.crypto.x509_issue import X509Issuer
-        from activities.site.bundle_opening import BundleOpener
+        from activities.adapters.crypto.x509 import X509Issuer
+        from activities.restore.site.survey import BundleOpener
 
         return BundleOpener(
             cipher=self.cipher,
@@ -337,7 +333,7 @@ class Wiring(StoreWiring):
     @cached_property
     def api_rights(self) -> ApiRights:
         from activities.cluster.api_rights import ApiRights
-        from activities.cluster.tunnels import ForwardedApis
+        from activities.cluster.queries import ForwardedApis
 
         return ApiRights(ForwardedApis(self.short_timeout_apis, self.hosts), self.links)
 
@@ -359,7 +355,7 @@ class Wiring(StoreWiring):
 
     @cached_property
     def certificate_composer(self) -> X509Composer:
-        from activities.adapters.crypto.x509_renewal import X509Composer
+        from activities.adapters.crypto.x509 import X509Composer
 
         return X509Composer()
 
@@ -399,7 +395,7 @@ class Wiring(StoreWiring):
 
     @cached_property
     def webhooks(self) -> HttpWebhooks:
-        from activities.adapters.webhooks import HttpWebhooks
+        from activities.adapters.http import HttpWebhooks
         from worker.runtime.proxies import find_proxy
 
         return HttpWebhooks(find_proxy)
@@ -417,7 +413,7 @@ class Wiring(StoreWiring):
     @cached_property
     def observer(self) -> ClusterObserver:
         from activities.cluster.cluster_observer import ClusterObserver
-        from activities.cluster.tunnels import ForwardedApis
+        from activities.cluster.queries import ForwardedApis
 
         return ClusterObserver(
             self.hosts, ForwardedApis(self.kube_apis, self.hosts), self.certificate_reader, self.links
@@ -447,9 +443,9 @@ class Wiring(StoreWiring):
 
     def _build_planning(self, surveyor: RestoreSurveyor) -> PlanActivities:
         from activities.cluster.certificate_survey import CertificateSurveyor
-        from activities.cluster.plan_activities import PlanActivities
-        from activities.cluster.rolling_survey import RollingSurveyor
-        from activities.cluster.tunnels import ForwardedApis
+        from activities.cluster.queries import ForwardedApis
+        from activities.planning import PlanActivities
+        from activities.rolling.survey import RollingSurveyor
 
         hosts = surveyor.hosts
         certificates = CertificateSurveyor(hosts=hosts, certificates=self.certificate_reader, secrets=self.secrets)

@@ -12,8 +12,8 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Self, dataclass_transform
 
-from quorate.advice import Advice, AdviceFormat
-from quorate.errors import QuorateError
+from quorate.common.advice import Advice, AdviceFormat
+from quorate.common.errors import QuorateError
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter

@@ -7,16 +7,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from activities.continuous.change_log import UNUSABLE, ChangeLog
-from quorate.advice import Advice, advise
-from quorate.continuous.actions import Action, list_actions
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput
 from quorate.continuous.burst_collector import list_bursts, list_bursts_at
-from quorate.continuous.bursts import Burst
+from quorate.continuous.bursts import Action, Burst, list_actions
 from quorate.continuous.changes import Transaction
 from quorate.continuous.log_index import Chain, Gap, LogIndex, RestorableRange
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.continuous.object_keys import parse_object_key
 from quorate.continuous.versions import Version, list_versions
-from quorate.errors import BadInput
 from worker.runtime.wiring import Wiring
 
 LEAD_S = 600.0  # read before a time, because a deletion that was under way then began earlier

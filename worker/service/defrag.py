@@ -18,7 +18,7 @@ from worker.service.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.inputs import make_operation_id
 from worker.service.operations.plan_and_run import has_free_daemon
 from worker.service.records.record_lookup import record_outcome
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 DEFRAGMENTED = "defragmented"
 

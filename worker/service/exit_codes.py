@@ -1,6 +1,6 @@
-"""Exit codes of results, and the meaning of every code. An error carries its own code (quorate/errors.py)."""
+"""Exit codes of results, and the meaning of every code. An error carries its own code (quorate/common/errors.py)."""
 
-from quorate.errors import (
+from quorate.common.errors import (
     BadInput,
     Busy,
     Corrupt,

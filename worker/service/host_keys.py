@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from activities.cluster.host_key_trust import HostKeyComparison, PinnedHostKeys
-from quorate.advice import Advice, advise
-from quorate.errors import BadInput
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput
+from quorate.drill.sandbox.etcd_server import build_sandbox_node
 from quorate.remote.command import JUMP_HOST_PREFIX, Node, Ticket, get_node_argument, list_jump_hosts, list_machines
-from quorate.sandbox.etcd_server import build_sandbox_node
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.answer import Answer

@@ -3,11 +3,11 @@
 import secrets
 import time
 
-from quorate.errors import BadInput
-from quorate.operation_ids import format_operation_id
-from quorate.text.actor_names import NAME_PLACEHOLDER
-from quorate.text.control_characters import show_on_one_line
-from quorate.text.released_strings import mentions_proof
+from quorate.common.actor_names import NAME_PLACEHOLDER
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.errors import BadInput
+from quorate.common.operation_ids import format_operation_id
+from quorate.common.released_strings import mentions_proof
 
 
 def get_actor(option: str) -> str:

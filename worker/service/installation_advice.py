@@ -7,10 +7,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice
+from quorate.common.actor_names import NAME_PLACEHOLDER, find_account_refusal
+from quorate.common.advice import Advice
 from quorate.diagnosis.advisor import get_command_name, list_command_words
-from quorate.runbook_table import NODE_COMMANDS
-from quorate.text.actor_names import NAME_PLACEHOLDER, find_account_refusal
+from quorate.runbooks.table import NODE_COMMANDS
 from worker.service.console.named_commands import add_actor
 
 if TYPE_CHECKING:

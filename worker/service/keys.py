@@ -7,15 +7,15 @@ from pathlib import Path
 from activities.durable_files import create_file
 from activities.streams.checksums import drain_stream
 from activities.streams.snapshot_reader import read_snapshot
-from quorate.advice import NO_ADVICE, Advice, advise
 from quorate.backup.catalogue import Manifest
-from quorate.errors import BadInput, QuorateError
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.errors import BadInput, QuorateError
 from quorate.inventory.backup_policy import Backup
 from quorate.ports import Cipher
 from worker.key_checks import SAMPLE, can_decrypt_sample
 from worker.runtime.wiring import Wiring
 from worker.service.answer import NOT_IN_JSON, Answer, ErrorAnswer
-from worker.service.backups.lookup import find_snapshot, list_counting_backups, read_backup_index
+from worker.service.backup.lookup import find_snapshot, list_counting_backups, read_backup_index
 from worker.service.setup.keys import AgeKey
 
 

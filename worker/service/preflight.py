@@ -3,14 +3,13 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from activities.cluster.speed_survey import SpeedSurvey
-from quorate.advice import advise
+from activities.rolling.speed_survey import SpeedSurvey
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Refusal
 from quorate.engine.gates import list_gate_ids, list_gates
 from quorate.engine.plan import split_gates
-from quorate.errors import BadInput, Refusal
 from quorate.remote.command import Ticket
-from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, add_machines
-from quorate.rolling.speed_limits import SpeedFigure
+from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, SpeedFigure, add_machines
 from worker.runtime.wiring import Wiring
 from worker.service.answer import ABSENT, Answer, ErrorAnswer
 from worker.service.inputs import make_operation_id

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.errors import BadInput
-from quorate.text.released_strings import RETIRED_GATE_IDS
+from quorate.common.errors import BadInput
+from quorate.common.released_strings import RETIRED_GATE_IDS
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,8 +8,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from quorate.advice import advise
-from quorate.errors import NoDaemon, QuorateError, StillRunning
+from quorate.common.advice import advise
+from quorate.common.errors import NoDaemon, QuorateError, StillRunning
 from worker.service.settings import gc_disabled
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 
 if TYPE_CHECKING:
     from quorate.inventory.parser import FindMistakes
@@ -28,7 +28,7 @@ def open_settings(config: Path | None) -> Settings:
 
 def open_settings_in_force(config: Path | None) -> UnparsedSettings | None:
     """Find the state directory without parsing, if a daemon has accepted this very file and it includes no other."""
-    from worker.inventory_versions import WatchedFiles
+    from worker.inventory_file import WatchedFiles
     from worker.runtime.inventory_status import read_applied_hash
 
     if not (settings := open_unparsed_settings(config)):

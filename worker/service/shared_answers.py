@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice
+from quorate.common.advice import Advice
 from worker.service.answer import ABSENT, Answer, ErrorAnswer, to_json_value
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, cast
 
 from activities.cluster.queries import try_asking
-from quorate.errors import NoAnswer
+from quorate.common.errors import NoAnswer
 from worker.service.threads import start_detached
 
 RESULTS_MAX = 32

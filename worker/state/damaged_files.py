@@ -7,12 +7,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from activities.durable_files import link_file, replace_file
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
 from quorate.engine.record_layout import CLUSTER_FILE
-from quorate.runbook import Lock
-from quorate.runbook_table import get_lock
-from worker.state.record_names import list_record_names
+from quorate.runbooks.row import Lock
+from quorate.runbooks.table import get_lock
+from worker.state.operation_record import list_record_names
 
 DAMAGED_SUFFIX = ".damaged"
 # The notes that Quorate cannot make again from the clusters and the stores.

@@ -5,8 +5,8 @@ from pathlib import Path
 
 from pydantic import TypeAdapter
 
-from quorate.diagnosis.remedy_wait import RemedyWait
-from worker.state.cluster_notes import ClusterNotes
+from quorate.diagnosis.remedies import RemedyWait
+from worker.state.daemon_notes import ClusterNotes
 
 FRESH_S = 900.0  # while a fault lasts, a daemon that runs writes at least every 5 minutes
 WAITS = TypeAdapter(tuple[RemedyWait, ...])

@@ -14,9 +14,9 @@ from quorate.engine.operation import OperationResult
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.inventory.models import Inventory
-from quorate.restore.removed_members import RemovedMember, select_listed
-from quorate.runbook import Outcome
-from quorate.runbook_table import find_runbook, get_runbook
+from quorate.restore.former_members import RemovedMember, select_listed
+from quorate.runbooks.row import Outcome
+from quorate.runbooks.table import find_runbook, get_runbook
 from worker.state.operation_record import parse_turn
 from worker.state.state_files import read_state_file
 
@@ -40,7 +40,7 @@ class RemovedMemberNotes:
         runbook = find_runbook(directory.name.rpartition("-")[0])
         if not runbook or not runbook.changes_members or not (record := read_ended_operation(directory)):
             return
-        from quorate.runbooks.scale import KUBEADM_STEP, PROMOTE_STEP, REMOVE_STEP
+        from quorate.rolling.scale import KUBEADM_STEP, PROMOTE_STEP, REMOVE_STEP
 
         plan, result = record
         cluster, done_steps = plan.chosen.cluster, list_done_steps(plan, result)

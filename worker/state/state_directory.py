@@ -1,18 +1,20 @@
-"""Protect the state directory for one account and root.
-
-An account that can write there can start and cancel operations.
-"""
+"""Guard the state directory: who may use it, and its free space."""
 
 import ctypes
 import os
 import pwd
+import shutil
 import stat
 import sys
 from fnmatch import fnmatch
 from pathlib import Path
 
-from quorate.advice import Advice
-from quorate.errors import Denied
+from activities.path_checks import path_exists
+from quorate.common.advice import Advice
+from quorate.common.errors import Denied
+
+# Protect the state directory for one account and root.
+# An account that can write there can start and cancel operations.
 
 PRIVATE_MODE = 0o700
 # Files that Quorate writes there. A directory with any other file keeps its mode: it may be /tmp.
@@ -100,3 +102,26 @@ def write_files_as(owner: os.stat_result) -> None:
         libc.setfsgid(owner.st_gid)
         libc.setfsuid(owner.st_uid)
         libc.prctl(PR_SET_SECUREBITS, 0, 0, 0, 0)
+
+
+# Check free space for the state directory: the audit trail and the embedded Temporal server's database.
+
+FULL_BYTES = 1 << 20
+LOW_BYTES = 256 << 20  # enough for a month of operations and the server's own files
+
+
+def get_free_bytes(state: Path) -> int:
+    """Return the free space where the directory is, or will be."""
+    existing = next(each for each in (state, *state.parents) if path_exists(each))
+    return shutil.disk_usage(existing).free
+
+
+def explain_full_disk(state: Path) -> str:
+    """Say why no operation can start; empty if there is enough space."""
+    if get_free_bytes(state) >= FULL_BYTES:
+        return ""
+    return f"the disk of {state} is full, so neither the audit trail nor the embedded Temporal server can write"
+
+
+def advise_freeing_disk(state: Path) -> Advice:
+    return Advice(f"df -h {state}", comment="free space; then the daemon continues by itself")

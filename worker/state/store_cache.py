@@ -6,7 +6,7 @@ from functools import partial
 from activities.adapters.local.sqlite_store_cache import SqliteStoreCache
 from activities.adapters.stores.kinds import note_earlier_use
 from activities.cluster.cached_backup_index import CachedBackupIndex
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from quorate.inventory.models import Inventory
 from quorate.ports import StoreCache
 from worker.inventory_file import Settings

@@ -1,7 +1,7 @@
 """What the stores of a cluster lack, as the daemon of this machine has recorded it."""
 
-from activities.engine.undelivered_files import UndeliveredFiles
-from quorate.backup.undelivered import StoreGap
+from activities.engine.unsent_objects import UndeliveredFiles
+from quorate.backup.store_listing import StoreGap
 from worker.inventory_file import Settings
 
 

@@ -16,10 +16,10 @@ from typing import Any
 
 import pyrage
 
-from quorate.advice import Advice
-from quorate.errors import BadInput, Corrupt, Denied
+from quorate.common.advice import Advice
+from quorate.common.errors import BadInput, Corrupt, Denied
+from quorate.common.input_files import find_pem_block
 from quorate.ports import KeyPair, SecretResolver
-from quorate.text.pem import find_pem_block
 
 READ_BYTES = 1 << 19
 BUFFER_BYTES, PIPE_BYTES = 1 << 18, 1 << 20  # the largest pipe that an ordinary user may have

@@ -17,19 +17,20 @@ from google.protobuf.message import Message
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.connection import (
     CALL_S,
+    ClientIdentity,
     EtcdLogin,
     call_etcd,
     check_remaining,
+    explain_tls_refusal,
     find_member_link,
     is_tls_error,
     limit_idle_time,
     list_channel_options,
     map_grpc_errors,
 )
-from activities.adapters.etcd.tls_diagnosis import ClientIdentity, explain_tls_refusal
 from activities.links import MeasuredLinks
-from quorate.converge import Heartbeat
-from quorate.errors import (
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import (
     BadInput,
     CredentialUnreadable,
     Denied,
@@ -39,8 +40,16 @@ from quorate.errors import (
     TlsRefused,
     Unreachable,
 )
+from quorate.common.link import SURVEY_ROUND_TRIPS, Link
 from quorate.etcd.key_differences import LISTED_KEY_BYTES, PAGE_KEYS, KeyRecord
-from quorate.etcd.key_ranges import RANGE_END_ALL, KeyRanges, get_range_end, select_neighbours
+from quorate.etcd.key_ranges import (
+    RANGE_END_ALL,
+    GuardedWrite,
+    KeyRanges,
+    StoredRecord,
+    get_range_end,
+    select_neighbours,
+)
 from quorate.etcd.members import (
     EtcdStatus,
     EtcdTarget,
@@ -51,10 +60,8 @@ from quorate.etcd.members import (
     parse_vendor_version,
     rename_members,
 )
-from quorate.etcd.transactions import GuardedWrite, StoredRecord
-from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.ports import EtcdClient, SecretResolver
-from quorate.restore.canary_writes import PUTS_IN_FLIGHT
+from quorate.restore.extra_steps import PUTS_IN_FLIGHT
 
 FIRST_KEY = b"\0"  # a role that may read all keys may read this one
 

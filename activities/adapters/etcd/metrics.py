@@ -12,12 +12,18 @@ from urllib.parse import urlsplit
 import urllib3
 
 from activities.adapters.etcd.connection import find_member_link
-from activities.adapters.http_answers import read_body
+from activities.adapters.http import read_body
 from activities.adapters.tls import build_tls_context, open_memory_file
 from activities.links import MeasuredLinks
-from quorate.errors import Denied, Unreachable
-from quorate.etcd.disk_latency import DiskStats
-from quorate.etcd.latencies import FSYNC, QUOTA_METRIC, MemberLatencies, parse_database_figures, parse_latencies
+from quorate.common.errors import Denied, Unreachable
+from quorate.etcd.latencies import (
+    FSYNC,
+    QUOTA_METRIC,
+    DiskStats,
+    MemberLatencies,
+    parse_database_figures,
+    parse_latencies,
+)
 from quorate.etcd.members import EtcdTarget
 from quorate.etcd.membership import ClusterView
 from quorate.ports import SecretResolver

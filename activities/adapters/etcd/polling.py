@@ -17,7 +17,7 @@ from activities.adapters.etcd.status_probe import ProbeAddress, StatusProbe, Tls
 from activities.adapters.etcd.unary_connection import UnexplainedError
 from activities.cluster.queries import try_asking
 from activities.links import MeasuredLinks
-from quorate.errors import LoginRefused, NoAnswer, Unreachable
+from quorate.common.errors import LoginRefused, NoAnswer, Unreachable
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember, identify_member
 from quorate.ports import EtcdClients
 

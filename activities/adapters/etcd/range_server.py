@@ -9,7 +9,7 @@ import grpc
 from google.protobuf import json_format
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 
 READERS = 4
 

@@ -14,7 +14,7 @@ from google.protobuf.message import DecodeError
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.unary_connection import UnaryConnection, UnexplainedError
 from activities.adapters.tls import build_tls_context, open_memory_file
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 
 if TYPE_CHECKING:
     from quorate.ports import SecretResolver

@@ -24,15 +24,15 @@ from activities.adapters.etcd.connection import (
     map_grpc_errors,
 )
 from activities.adapters.etcd.metrics import EtcdMetrics
-from activities.cluster.tunnels import Tunnels, tunnel_to_member
+from activities.cluster.queries import Tunnels, tunnel_to_member
 from activities.continuous.quota_guard import read_guarded_snapshot
+from quorate.common.errors import Denied, Failed, Missing, QuorateError, Unreachable
+from quorate.common.link import Link
 from quorate.continuous.changes import Change
 from quorate.continuous.watch import ClusterHead, ClusterSetup, WatchAnswer, WatchedMember
-from quorate.errors import Denied, Failed, Missing, QuorateError, Unreachable
-from quorate.etcd.hash_comparison import SMALL_DATABASE_BYTES
+from quorate.etcd.consistency_checks import SMALL_DATABASE_BYTES
 from quorate.etcd.key_ranges import RANGE_END_ALL
 from quorate.etcd.members import EtcdTarget
-from quorate.link import Link
 
 HEAD_S = 3.0  # a member that needs longer for a linearizable read is left
 QUEUED_BYTES = 4 << 20  # an answer waits behind the watch's data in the send buffer of the member's kernel

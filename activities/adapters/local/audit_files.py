@@ -11,9 +11,9 @@ from weakref import WeakValueDictionary
 
 from activities.durable_files import USUAL_MODE, append_to_file, create_file, make_private_directory
 from activities.path_checks import path_exists
-from quorate.audit import GENESIS_HASH, AuditedAct, build_intent_record, canonical_json, chain_record
-from quorate.converge import ActRun
-from quorate.errors import Failed
+from quorate.common.audit import GENESIS_HASH, AuditedAct, build_intent_record, canonical_json, chain_record
+from quorate.common.converge import ActRun
+from quorate.common.errors import Failed
 
 KEPT_JOURNALS = 64  # the journal of an older operation is read from its file again
 

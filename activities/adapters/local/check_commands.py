@@ -13,8 +13,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO
 
+from quorate.common.control_characters import show_on_one_line
 from quorate.drill.own_checks import CheckTry
-from quorate.text.control_characters import show_on_one_line
 
 FIXED_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 OUTPUT_BYTES_MAX = 2000

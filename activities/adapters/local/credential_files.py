@@ -1,6 +1,7 @@
-"""Replace Quorate's own credentials in files of this machine."""
+"""Read and replace the files of this machine that hold Quorate's own credentials."""
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from activities.durable_files import (
@@ -13,7 +14,12 @@ from activities.durable_files import (
 )
 from activities.path_checks import path_exists
 from activities.user_files import read_user_file
-from quorate.errors import Denied
+from quorate.common.errors import Denied
+from quorate.common.input_files import clean_pem_file
+from quorate.kubernetes.kubeconfig import Kubeconfig, KubeconfigValue, parse_kubeconfig
+from quorate.ports import SecretResolver
+
+# Replace Quorate's own credentials in files of this machine.
 
 
 class LocalCredentialFiles:
@@ -90,3 +96,26 @@ def remove_older(path: Path) -> None:
     for each in path.parent.iterdir():
         if each.name.startswith((f"{path.name}.before-rotate-certificates-", f"{path.name}.before-renew-")):
             each.unlink()
+
+
+# Read a kubeconfig together with the files that it names.
+
+
+def read_kubeconfig(secrets: SecretResolver, reference: str) -> Kubeconfig:
+    """Read the kubeconfig with the contents of its files. Denied if it has no server or no credential."""
+    text, folder = secrets.resolve(reference), Path(reference.removeprefix("file:")).parent
+
+    def content(part: KubeconfigValue) -> KubeconfigValue:
+        return KubeconfigValue(data=read_user_file(folder / part.path)) if part.path else part
+
+    try:
+        found = parse_kubeconfig(text)
+        return replace(
+            found,
+            authority=KubeconfigValue(data=clean_pem_file(content(found.authority).data)),
+            certificate=content(found.certificate),
+            key=content(found.key),
+            token=content(found.token),
+        )
+    except (ValueError, OSError) as error:
+        raise Denied(f"{reference} cannot be used as a kubeconfig: {error}") from error

@@ -5,9 +5,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from activities.user_files import read_user_file
-from quorate.errors import BadInput, Denied
-from quorate.text.encoding import KEEP_BYTES, decode_file_text
-from quorate.text.pem import clean_pem_file, is_pem_file
+from quorate.common.errors import BadInput, Denied
+from quorate.common.input_files import KEEP_BYTES, clean_pem_file, decode_file_text, is_pem_file
 
 
 @dataclass(frozen=True, slots=True)

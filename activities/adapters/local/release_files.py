@@ -14,11 +14,11 @@ from typing import Any
 from activities.durable_files import open_part
 from activities.path_checks import is_directory, is_regular_file
 from activities.user_files import read_user_file
-from quorate.errors import BadInput, Denied
+from quorate.common.errors import BadInput, Denied
+from quorate.common.input_files import describe_excess
 from quorate.etcd.members import get_minor_version
-from quorate.node.facts.stored_tool import StoredTool
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.programs.etcd_release import RELEASE_PROGRAMS, ReleaseProgram
-from quorate.size_limits import describe_excess
 
 CHUNK_BYTES = 1 << 20
 PROGRAM_BYTES_MAX = 256 << 20  # ten times etcd

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from activities.path_checks import path_exists
-from quorate.errors import Failed
+from quorate.common.errors import Failed
 from quorate.etcd.revision_clock import (
     DENSE_SPAN_S,
     FORGET_AFTER_S,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from activities.path_checks import path_exists
 from quorate.backup.catalogue import select_manifests, select_newest_objects
-from quorate.errors import Failed
+from quorate.common.errors import Failed
 from quorate.ports import CachedStore, RememberedManifest, StoredObject
 
 WAIT_S = 5.0  # for another process that is writing

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from activities.durable_files import make_private_directory, replace_file
-from quorate.errors import Failed
+from quorate.common.errors import Failed
 
 
 @contextmanager

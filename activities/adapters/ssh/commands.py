@@ -12,25 +12,23 @@ from functools import partial
 import paramiko
 
 from activities.adapters.ssh.connections import SshConnections, explain_proxy_failure, get_proxy, map_ssh_errors
-from activities.adapters.ssh.forwarding import accept_connections, open_first_channel
-from activities.adapters.ssh.keepalive import KeepaliveCheck
-from activities.adapters.ssh.sessions import start_command
+from activities.adapters.ssh.sessions import KeepaliveCheck, accept_connections, open_first_channel, start_command
 from activities.attempt import track_transfer
-from activities.streams.compression import decompress_any
-from quorate.converge import ActRun, ActsDone, Heartbeat
-from quorate.errors import CommandFailed, QuorateError, Unreachable
+from activities.streams.codecs import decompress_any
+from quorate.common.converge import ActRun, ActsDone, Heartbeat
+from quorate.common.errors import CommandFailed, QuorateError, Unreachable
+from quorate.common.input_files import limit_chunks
+from quorate.common.link import SURVEY_ROUND_TRIPS, Link
 from quorate.inventory.machines import Ssh
-from quorate.link import SURVEY_ROUND_TRIPS, Link
 from quorate.node.facts.probe import NodeState, Probe, parse_probe_output
 from quorate.node.probe_script import build_probe_script
 from quorate.node.programs.restore_tool import NOEXEC_REASON
 from quorate.ports import RemoteNode
-from quorate.remote import batch, guard, sudo_log
+from quorate.remote import guard, sudo_log
+from quorate.remote import guard as batch
 from quorate.remote.command import STREAM_BYTES_MAX, Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent
-from quorate.remote.login_shell import SHELL_PROBE, LineEncoder, choose_line_encoder
-from quorate.remote.output_markers import SHELL_DID_NOT_RUN, OutputMarkers
-from quorate.size_limits import limit_chunks
+from quorate.remote.output import SHELL_DID_NOT_RUN, SHELL_PROBE, LineEncoder, OutputMarkers, choose_line_encoder
 
 CHUNK_BYTES = 256 * 1024  # measured: 32 MiB slices are five times slower
 TAIL_BYTES = 4096

@@ -14,18 +14,15 @@ from typing import cast
 import paramiko
 from paramiko.ssh_exception import IncompatiblePeer
 
-from activities.adapters.ssh.forwarding import FORBIDDEN
 from activities.adapters.ssh.host_keys import check_host_key, prefer_pinned_types, read_pins
-from activities.adapters.ssh.identity import open_keys
-from activities.adapters.ssh.keepalive import KEEPALIVE, request_answer
-from activities.adapters.ssh.login import log_in
+from activities.adapters.ssh.identity import log_in, open_keys
 from activities.adapters.ssh.proxy import ProxySocket
-from activities.adapters.ssh.sessions import SshConnection
+from activities.adapters.ssh.sessions import FORBIDDEN, KEEPALIVE, SshConnection, request_answer
 from activities.links import MeasuredLinks
-from quorate.advice import advise
-from quorate.errors import Denied, HostKeyChanged, QuorateError, Unreachable
+from quorate.common.advice import advise
+from quorate.common.errors import Denied, HostKeyChanged, QuorateError, Unreachable
+from quorate.common.link import SURVEY_ROUND_TRIPS
 from quorate.inventory.machines import Ssh
-from quorate.link import SURVEY_ROUND_TRIPS
 from quorate.ports import SecretResolver
 from quorate.remote.command import JUMP_HOST_PREFIX, Node, expand_proxy_command, format_ssh_address, get_jump_host
 from quorate.remote.known_hosts import HostKey

@@ -6,8 +6,8 @@ from pathlib import Path
 from activities.durable_files import lock_directory, replace_file, replace_file_like
 from activities.path_checks import path_exists
 from activities.user_files import read_user_file
-from quorate.errors import BadInput, Denied
-from quorate.text.encoding import KEEP_BYTES, decode_file_text
+from quorate.common.errors import BadInput, Denied
+from quorate.common.input_files import KEEP_BYTES, decode_file_text
 
 
 class LocalKnownHosts:

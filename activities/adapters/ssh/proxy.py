@@ -16,7 +16,7 @@ from io import FileIO
 from pathlib import PurePath
 from typing import cast
 
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
 
 ERRORS_BYTES = 1024  # how much of the end of standard error is kept
 EXIT_S = 1.0  # how long the command may take to end, before it is killed

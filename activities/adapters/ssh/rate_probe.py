@@ -11,7 +11,7 @@ import paramiko
 
 from activities.adapters.ssh.connections import SshConnections, map_ssh_errors
 from activities.adapters.ssh.sessions import start_command
-from quorate.errors import CommandFailed
+from quorate.common.errors import CommandFailed
 from quorate.remote.command import Node
 
 # The node reads a size, then so many bytes, and answers with a byte that no login script prints.

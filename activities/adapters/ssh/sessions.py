@@ -1,18 +1,25 @@
-"""The sessions of one SSH connection (paramiko). On a distant link, a command takes one round trip."""
+"""The channels of one SSH connection (paramiko): sessions, forwarded connections, and the keepalive."""
 
 import math
+import select
 import socket
 import struct
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from ipaddress import ip_address
 
 import paramiko
-from paramiko.common import DEFAULT_WINDOW_SIZE, cMSG_CHANNEL_REQUEST
+from paramiko.common import DEFAULT_WINDOW_SIZE, cMSG_CHANNEL_REQUEST, cMSG_GLOBAL_REQUEST
 
-from quorate.link import Link
+from quorate.common.advice import Advice
+from quorate.common.errors import NotForwarded, Unreachable
+from quorate.common.link import Link
+from quorate.remote.command import Node, format_ssh_command
+
+# The sessions of one SSH connection (paramiko). On a distant link, a command takes one round trip.
 
 SPARE_VALID_S = 10.0  # the opening of a session shows that sshd answers, so an older one is not used
 TCP_MIN_RTT = struct.Struct("148xI")  # microseconds, in Linux's `struct tcp_info`
@@ -87,3 +94,126 @@ def start_command(channel: paramiko.Channel, line: str) -> None:
     request.add_boolean(True)
     request.add_string(line)
     channel.get_transport()._send_user_message(request)  # type: ignore[attr-defined]  # noqa: SLF001
+
+
+# Forward TCP connections through sshd (paramiko), each over its own channel.
+
+FORBIDDEN = 1  # SSH_OPEN_ADMINISTRATIVELY_PROHIBITED
+CHUNK_BYTES = 256 * 1024
+
+
+def open_first_channel(transport: paramiko.Transport, node: Node, to: tuple[str, int]) -> paramiko.Channel | None:
+    """Open a channel for the first connection; None if no process listens at the target yet."""
+    try:
+        return transport.open_channel("direct-tcpip", to, ("127.0.0.1", 0))
+    except paramiko.ChannelException as error:
+        if error.code != FORBIDDEN:
+            return None
+        where = f"{to[0]}:{to[1]}"
+        raise NotForwarded(
+            f"{node.name}: its sshd does not forward to {where} ({error.text})",
+            next=Advice(
+                format_ssh_command(node),
+                comment=f"and allow it in sshd_config there: AllowTcpForwarding local, PermitOpen {where}; "
+                "and in authorized_keys: port-forwarding",
+            ),
+        ) from error
+    except paramiko.SSHException:
+        return None
+
+
+def accept_connections(
+    server: socket.socket, transport: paramiko.Transport, to: tuple[str, int], first: paramiko.Channel | None
+) -> None:
+    """Accept connections until the server socket is closed. Each has its own channel; `first` is already open."""
+    with suppress(OSError):
+        while True:
+            client, address = server.accept()
+            # Otherwise an answer in two parts waits 40 ms.
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            threading.Thread(
+                target=forward_connection, args=(client, transport, to, address, first), daemon=True
+            ).start()
+            first = None
+
+
+def forward_connection(
+    client: socket.socket,
+    transport: paramiko.Transport,
+    to: tuple[str, int],
+    source: tuple[str, int],
+    ready_channel: paramiko.Channel | None,
+) -> None:
+    """Copy data in both directions until either side closes."""
+    with client, suppress(OSError, EOFError, paramiko.SSHException):
+        channel = ready_channel or transport.open_channel("direct-tcpip", to, source)
+        try:
+            poller = select.poll()  # `select` fails for descriptors from 1024 on, and each proxy command takes three
+            poller.register(client, select.POLLIN)
+            poller.register(channel, select.POLLIN)
+            while True:
+                ready = {descriptor for descriptor, _ in poller.poll()}
+                for one, other in ((client, channel), (channel, client)):
+                    if one.fileno() in ready:
+                        data = one.recv(CHUNK_BYTES)
+                        if not data:
+                            return
+                        other.sendall(data)
+        finally:
+            channel.close()
+
+
+# Detect that a machine behind a jump host or a proxy command is gone (paramiko).
+#
+# Our TCP connection ends at the jump host, which would wait for a quarter of an hour. So a waiting command sends sshd
+# a
+# request. Without an answer it tests whether the machine accepts a new connection: a busy machine does, one without
+# power does not.
+
+SILENT_S = 4.0  # silence after which sshd is asked
+ANSWER_S = 4.0
+REACH_S = 4.0  # all three limits: within 15 s
+KEEPALIVE = "keepalive@openssh.com"  # sshd refuses it, which is an answer
+
+
+def request_answer(transport: paramiko.Transport) -> None:
+    """Ask sshd for an answer, without waiting for it. paramiko's own keep-alive asks for none."""
+    request = paramiko.Message()
+    request.add_byte(cMSG_GLOBAL_REQUEST)
+    request.add_string(KEEPALIVE)
+    request.add_boolean(True)
+    if transport.clear_to_send.is_set():  # not during a key exchange
+        transport.packetizer.send_message(request)
+
+
+class KeepaliveCheck:
+    """The check of one connection while one command runs."""
+
+    def __init__(self, transport: paramiko.Transport, reached: Callable[[float], bool]) -> None:
+        """`reached` tests whether the machine accepts another connection within so many seconds."""
+        self.transport, self.reached = transport, reached
+        self.heard = time.monotonic()
+        self.asked: threading.Thread | None = None
+
+    def feel(self) -> None:
+        """Check the connection. It is called each second without output. Unreachable if the machine is gone."""
+        waited_s = time.monotonic() - self.heard
+        if self.asked and not self.asked.is_alive():
+            self.asked, self.heard = None, time.monotonic()
+        elif self.asked is None and waited_s >= SILENT_S:
+            self.asked, self.heard = self._ask(), time.monotonic()
+        elif self.asked and waited_s >= ANSWER_S:
+            if not self.reached(REACH_S):
+                # The underlying connection may be gone as well.
+                with suppress(OSError, EOFError, paramiko.SSHException):
+                    self.transport.close()
+                raise Unreachable(
+                    "the connection through the jump host or proxy command is dead, and it accepts no new one"
+                )
+            self.heard = time.monotonic()
+
+    def _ask(self) -> threading.Thread:
+        """Start a thread that ends with the answer, or with the connection."""
+        asked = threading.Thread(target=self.transport.global_request, args=(KEEPALIVE,), daemon=True)
+        asked.start()
+        return asked

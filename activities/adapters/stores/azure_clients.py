@@ -15,11 +15,10 @@ from requests.adapters import HTTPAdapter
 from urllib3 import HTTPConnectionPool, HTTPSConnectionPool, ProxyManager
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
-from activities.adapters.stores.azure_errors import AZURE_PAGE, map_azure_errors, restrict_library_logs
-from activities.adapters.stores.azure_store import AzureStore
-from activities.adapters.stores.slow_link import SlowSending
+from activities.adapters.stores.azure_store import AZURE_PAGE, AzureStore, map_azure_errors, restrict_library_logs
+from activities.adapters.stores.transfers import SlowSending
 from activities.adapters.tls import WithOwnContext
-from quorate.errors import Denied
+from quorate.common.errors import Denied
 from quorate.inventory.stores import SYSTEM_IDENTITY, Azure
 from quorate.ports import SecretResolver
 

@@ -1,30 +1,35 @@
 """A store in Azure Blob Storage: puts that never overwrite, blocks with checksums, versions and locks."""
 
+import logging
+import re
 import secrets
+import time
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, suppress
-from dataclasses import dataclass
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from http.client import HTTPException
 from typing import Any
 
+import urllib3.exceptions
 from azure.core import MatchConditions
-from azure.core.exceptions import ResourceModifiedError
-from azure.storage.blob import BlobClient, BlobProperties, ContainerClient, ImmutabilityPolicy
+from azure.core.exceptions import AzureError, HttpResponseError, ResourceModifiedError
+from azure.storage.blob import BlobBlock, BlobClient, BlobProperties, ContainerClient, ImmutabilityPolicy
+from requests.utils import get_environ_proxies, select_proxy
 
-from activities.adapters.stores.azure_errors import AZURE_PAGE, map_azure_errors
-from activities.adapters.stores.azure_upload import BlockUpload, parse_block_time
-from activities.adapters.stores.part_reader import PartReader
-from activities.adapters.stores.slow_link import resume_download
-from quorate.advice import Advice
-from quorate.converge import Heartbeat
-from quorate.errors import AlreadyThere, Archived, Denied, Missing, QuorateError, Unreachable
+from activities.adapters.proxy_errors import describe_proxy
+from activities.adapters.stores.transfers import PartReader, resume_download
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
+from quorate.common.incomplete_uploads import IncompleteUpload
+from quorate.common.times import format_utc_minute
 from quorate.etcd.key_ranges import find_common_prefix
-from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Azure
 from quorate.ports import StoredObject
-from quorate.text.times import format_utc_minute
 
 BLOCK_BYTES = 5 << 20  # an object may have 50,000 blocks
 REMOVERS = 8
@@ -258,3 +263,149 @@ def stream_chunks(chunks: Iterator[bytes], size_bytes: int, what: str) -> Iterat
             yield chunk
     if received_bytes != size_bytes:
         raise Unreachable(f"{what}: the answer ended after {received_bytes} of {size_bytes} bytes")
+
+
+# Upload an object to Azure in blocks, two at a time. They form no object until their list is committed.
+
+UPLOADERS = 2
+TICK_S = 1.0
+
+
+def format_block_id(mark: str, number: int, sent_at: float) -> str:
+    """Name a block. The name has the time, because Azure lists none for a block. All names have one length."""
+    return f"{mark}-{number:05d}-{int(sent_at):012d}"
+
+
+def parse_block_time(block_id: str) -> float:
+    """Return when a block was sent; 0 if another program has named it."""
+    parts = block_id.split("-")
+    return float(parts[2]) if len(parts) == 3 and parts[2].isdecimal() else 0.0
+
+
+@dataclass(slots=True)
+class BlockUpload:
+    """Sends two blocks while a third is filled, so that memory use is constant."""
+
+    blob: BlobClient
+    mark: str  # the id of this put; with it, no list commits a block of another put
+    what: str
+    sent_bytes: int = 0
+    blocks: list[BlobBlock] = field(default_factory=list)
+    under_way: deque[Future[None]] = field(default_factory=deque)
+
+    def send_blocks(self, buffer: bytearray, reader: PartReader, tick: Heartbeat) -> None:
+        """Send the full buffer and the rest. After an error wait for the blocks in transit, or they would remain."""
+        length = len(buffer)
+        with ThreadPoolExecutor(UPLOADERS, "upload") as pool:
+            while length:
+                if len(self.under_way) == UPLOADERS:
+                    self._wait_for_block(tick)
+                block_id = format_block_id(self.mark, len(self.blocks), time.time())
+                self.under_way.append(pool.submit(self._send_block, block_id, bytes(memoryview(buffer)[:length])))
+                self.blocks.append(BlobBlock(block_id))
+                self.sent_bytes += length
+                length = reader.fill(buffer)
+            while self.under_way:
+                self._wait_for_block(tick)
+
+    def _send_block(self, block_id: str, data: bytes) -> None:
+        with map_azure_errors(self.what, self.blob.url):
+            self.blob.stage_block(block_id, data, validate_content=True)
+
+    def _wait_for_block(self, tick: Heartbeat) -> None:
+        oldest, is_done = self.under_way.popleft(), False
+        while not is_done:
+            is_done = bool(wait([oldest], TICK_S).done)
+            tick(f"{self.sent_bytes >> 20} MiB stored")
+        oldest.result()
+
+
+# Map the exceptions of Azure's library to errors of Quorate, and keep a SAS out of messages and logs.
+
+# The library lets the built-in ones through if an answer is not what it expects. Those of `requests` are OSErrors.
+LIBRARY_ERRORS = (
+    *(AzureError, urllib3.exceptions.HTTPError, HTTPException, OSError),
+    *(ValueError, TypeError, AttributeError, LookupError, SyntaxError),
+)
+ERROR_CODES: dict[str, type[QuorateError]] = {
+    "BlobAlreadyExists": AlreadyThere,
+    "UnauthorizedBlobOverwrite": AlreadyThere,  # a SAS that may create and may not write
+    "BlobNotFound": Missing,
+    "BlobArchived": Archived,
+    "BlobBeingRehydrated": Archived,
+    "Md5Mismatch": Corrupt,
+    "ConditionNotMet": Unreachable,  # the object has changed between two requests
+    "InvalidBlockList": Unreachable,  # the blocks were discarded meanwhile; the whole put can be retried
+    "APINotImplemented": Denied,  # Azurite
+}
+STATUS_KINDS: dict[int, type[QuorateError]] = {408: Unreachable, 429: Unreachable, 501: Denied}
+AZURE_PAGE = advise("page", "azure", comment="the credentials and permissions that Quorate needs in Azure")
+QUERY = re.compile(r"""\?[^\s'"]*=[^\s'"]*|\bsig(=|%3D)[^\s'"&]*""", re.IGNORECASE)
+REASON_CHARACTERS_MAX = 400
+
+
+@contextmanager
+def map_azure_errors(what: str, url: str = "") -> Iterator[None]:
+    """Map the errors of a block that only calls the library. The cause is dropped: its text may have a SAS."""
+    try:
+        yield
+    except LIBRARY_ERRORS as error:
+        kind = get_error_kind(error)
+        advice = AZURE_PAGE if kind is Denied else NO_ADVICE
+        raise kind(f"{what}: {describe_error(error)}{explain_proxy(error, url)}", next=advice) from None
+
+
+def explain_proxy(error: BaseException, url: str) -> str:
+    """Name the proxy of the failed request, unless the answer has a request id, which only Azure gives."""
+    response = getattr(error, "response", None)
+    if "x-ms-request-id" in getattr(response, "headers", {}):
+        return ""
+    url = getattr(getattr(response, "request", None), "url", url)  # a managed identity asks another host
+    return describe_proxy(url, select_proxy(url, get_environ_proxies(url)) or "") if url else ""
+
+
+def read_answer(error: BaseException) -> tuple[int, str]:
+    """Return the status and Azure's error code of the answer; 0 and "" if there was none."""
+    if not isinstance(error, HttpResponseError) or error.response is None:
+        return 0, ""
+    code = getattr(error.response, "headers", {}).get("x-ms-error-code") or getattr(error, "error_code", "") or ""
+    return error.status_code or 0, str(getattr(code, "value", code))
+
+
+def get_error_kind(error: BaseException) -> type[QuorateError]:
+    """Return the error class: permanent errors are Denied. Only Azure's own code says that an object is missing."""
+    status, code = read_answer(error)
+    if kind := ERROR_CODES.get(code) or STATUS_KINDS.get(status):
+        return kind
+    return Denied if 300 <= status < 500 or "CERTIFICATE_VERIFY_FAILED" in str(error) else Unreachable
+
+
+def describe_error(error: BaseException) -> str:
+    """Describe the error in one line. Azure gives the reason for a refused SAS, such as its end, in a detail."""
+    status, code = read_answer(error)
+    detail = (getattr(error, "additional_info", None) or {}).get("authenticationerrordetail")
+    lines = [str(each).strip().partition("\n")[0] for each in (error, detail) if each]
+    reason = remove_queries(" ".join(lines))[:REASON_CHARACTERS_MAX]
+    if status:
+        return f"{code or 'HTTP'} ({status}): {reason}"
+    is_understood = isinstance(error, AzureError | OSError)
+    return reason if is_understood else f"the answer cannot be read ({type(error).__name__}: {reason})"
+
+
+def remove_queries(text: str) -> str:
+    """Remove the query of every URL, because a SAS travels there."""
+    return QUERY.sub("", text)
+
+
+def remove_logged_queries(record: logging.LogRecord) -> bool:
+    if QUERY.search(message := record.getMessage()):
+        record.msg, record.args = remove_queries(message), ()
+    return True
+
+
+def restrict_library_logs() -> None:
+    """Turn off the library's logs, whose failures are raised as errors. urllib3 logs URLs, and serves others too."""
+    for name in ("azure", "msal"):
+        logging.getLogger(name).setLevel(logging.CRITICAL)
+    for name in ("urllib3.connection", "urllib3.connectionpool"):
+        logging.getLogger(name).addFilter(remove_logged_queries)

@@ -1,19 +1,18 @@
 """Choose the adapter for each kind of store, and add the extra care that a directory needs."""
 
 import os
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from activities.adapters.stores.directory_marker import DirectoryMarker
-from activities.adapters.stores.directory_store import DirectoryStore, map_disk_errors
-from activities.adapters.stores.recent_secrets import RecentSecrets
+from activities.adapters.stores.directory_store import DirectoryMarker, DirectoryStore, map_disk_errors
 from activities.path_checks import is_directory
-from quorate.errors import Denied
+from quorate.common.errors import Denied
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, SecretResolver
 
@@ -84,3 +83,31 @@ def note_earlier_use(store: Store, state: Path, has_backups: Callable[[], bool])
 def may_have_backups(store: Store, cluster: str) -> bool:
     """Look into a directory, since the same path on another machine is usually another store."""
     return not store.directory or os.path.lexists(f"{store.directory}/{cluster}")
+
+
+# Bridge the moment in which the file with a key of a store is replaced.
+
+KEPT_S = 300.0  # a file that stays away is reported, because the next start would fail
+
+
+@dataclass(frozen=True, slots=True)
+class RecentSecrets:
+    """Returns the last value of a reference for a while, if its file is missing or empty."""
+
+    secrets: SecretResolver
+    clock: Callable[[], float] = time.monotonic
+    values: dict[str, bytes] = field(default_factory=dict, repr=False)
+    failed_at: dict[str, float] = field(default_factory=dict)  # since when a reference has no value
+
+    def resolve(self, reference: str) -> bytes:
+        try:
+            if not (value := self.secrets.resolve(reference)).strip():
+                raise Denied(f"{reference} is empty")
+        except Denied:
+            now = self.clock()
+            if reference in self.values and now - self.failed_at.setdefault(reference, now) < KEPT_S:
+                return self.values[reference]
+            raise
+        self.values[reference] = value
+        self.failed_at.pop(reference, None)
+        return value

@@ -14,8 +14,8 @@ from botocore.parsers import ResponseParserError
 from botocore.utils import get_environ_proxies
 
 from activities.adapters.proxy_errors import describe_proxy
-from quorate.advice import Advice
-from quorate.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
+from quorate.common.advice import Advice
+from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
 
 ERROR_CODES: dict[str, type[QuorateError]] = {
     "PreconditionFailed": AlreadyThere,

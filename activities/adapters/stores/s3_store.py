@@ -10,22 +10,27 @@ from typing import TYPE_CHECKING, Any
 
 from botocore import exceptions as boto
 
-from activities.adapters.stores.part_reader import PartReader
 from activities.adapters.stores.s3_errors import get_error_code, get_error_kind, map_s3_errors
-from activities.adapters.stores.s3_features import StoreFeatures
-from activities.adapters.stores.s3_listing import OBJECT_LISTING, VERSION_LISTING, ListingKind, is_archived, list_rows
-from activities.adapters.stores.s3_upload import PartUpload
-from activities.adapters.stores.slow_link import resume_download
-from quorate.advice import Advice
+from activities.adapters.stores.s3_upload import (
+    OBJECT_LISTING,
+    VERSION_LISTING,
+    ListingKind,
+    PartUpload,
+    StoreFeatures,
+    is_archived,
+    list_rows,
+)
+from activities.adapters.stores.transfers import PartReader, resume_download
 from quorate.backup.store_costs import PART_BYTES
-from quorate.converge import Heartbeat
-from quorate.errors import AlreadyThere, Archived, Denied, Missing, Unreachable
+from quorate.common.advice import Advice
+from quorate.common.converge import Heartbeat
+from quorate.common.errors import AlreadyThere, Archived, Denied, Missing, Unreachable
+from quorate.common.incomplete_uploads import IncompleteUpload
+from quorate.common.times import format_utc_minute
 from quorate.etcd.key_ranges import find_common_prefix
-from quorate.incomplete_uploads import IncompleteUpload
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import S3
 from quorate.ports import CREATE_ONLY, StoredObject
-from quorate.text.times import format_utc_minute
 
 if TYPE_CHECKING:
     from mypy_boto3_s3.client import S3Client

@@ -1,7 +1,7 @@
 """The table of exit codes, from the error tree."""
 
 from docs.tools.tables.markdown import REFERENCE, format_table
-from quorate.errors import list_error_kinds
+from quorate.common.errors import list_error_kinds
 from worker.service.exit_codes import MEANING_AND_ADVICE_BY_CODE
 
 PAGE = REFERENCE / "exit-codes.md"

@@ -7,9 +7,8 @@ from typing import Any
 from pydantic import BaseModel
 
 from docs.tools.tables.markdown import REFERENCE, format_names, format_table, make_links_relative
-from quorate.inventory.field_meanings import read_field_docstrings, walk_models
 from quorate.inventory.fields import format_setting_duration
-from quorate.inventory.file_schema import MainFile
+from quorate.inventory.file_schema import MainFile, read_field_docstrings, walk_models
 
 PAGE = REFERENCE / "configuration.md"
 Schema = Mapping[str, Any]

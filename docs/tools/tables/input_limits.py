@@ -1,23 +1,24 @@
 """The table of limits on input. Each number has its home in the module that enforces it."""
 
 from activities import user_files, zip_files
-from activities.adapters import downloads, kube_api, webhooks
+from activities.adapters import http, kube_api
 from activities.adapters.etcd import connection, metrics
 from activities.adapters.local import release_files
-from activities.adapters.ssh import commands, config, config_files
+from activities.adapters.ssh import commands, config
+from activities.adapters.ssh import config as config_files
 from activities.cluster.bundle_reader import BUNDLE_BYTES_MAX
 from docs.tools.tables.markdown import REFERENCE, format_table
 from quorate.backup import bundle, catalogue
+from quorate.common import times, yaml_reader
+from quorate.common.input_files import format_limit as size
 from quorate.continuous.segment import SEGMENT_BYTES_MAX
-from quorate.database import bbolt, page_reader, record_table, wal
+from quorate.drill.sandbox import api_server
 from quorate.engine import operation, operation_records, record_files
+from quorate.etcd.database import bbolt, page_check, page_reader, wal
 from quorate.kubernetes import stored_objects
 from quorate.remote.command import OUTPUT_BYTES_MAX, STREAM_BYTES_MAX
-from quorate.sandbox import api_server
-from quorate.size_limits import format_limit as size
-from quorate.text import times, yaml_reader
 from worker.runtime import limited_server as server
-from worker.service.kit.archive import KIT_FILE_BYTES_MAX
+from worker.service.kit import KIT_FILE_BYTES_MAX
 from worker.service.operations.steering import REASON_LENGTH_MAX
 
 PAGE = REFERENCE / "input.md"
@@ -69,7 +70,7 @@ FILES = (
     ),
     (
         "The records of a snapshot, with those on its free pages",
-        f"{record_table.ROWS_MAX:,}",
+        f"{page_check.ROWS_MAX:,}",
         "The backup is stored without the number of its keys, and is `degraded`.",
     ),
     (
@@ -82,7 +83,7 @@ FILES = (
     ),
     (
         "An archive of etcd that `init` downloads or copies",
-        size(downloads.DOWNLOAD_BYTES_MAX),
+        size(http.DOWNLOAD_BYTES_MAX),
         "It is not used.",
     ),
     (
@@ -145,7 +146,7 @@ STORES = (
     ),
 )
 HTTP = (
-    ("The answer of a webhook", size(webhooks.ANSWER_BYTES_MAX), "Quorate ignores the rest; only the status counts."),
+    ("The answer of a webhook", size(http.ANSWER_BYTES_MAX), "Quorate ignores the rest; only the status counts."),
     (
         "Connections to `/metrics` with `/healthz` and `/readyz`, or to `snapshots browse`",
         (

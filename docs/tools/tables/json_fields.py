@@ -11,20 +11,16 @@ from types import NoneType, UnionType
 from typing import Any, NamedTuple, get_args, get_origin
 
 from docs.tools.tables.markdown import REFERENCE, format_names, format_table, make_links_relative
-from quorate.advice import Advice
-from worker.cli import accept, config, console, kit, tidy, version
+from quorate.common.advice import Advice
+from worker.cli import config, console, kit, restore, steering, version
 from worker.service import defrag, host_keys, keys, preflight, shared_answers
 from worker.service.answer import NOT_IN_JSON, Answer
-from worker.service.backups import extract, protect, verify
+from worker.service.backup import extract, pull, retention
 from worker.service.json import (
     audit,
     backups,
     changes,
-    daemon,
-    doctor,
     drills,
-    health,
-    init,
     open_operation,
     operations,
     overview,
@@ -33,8 +29,10 @@ from worker.service.json import (
     reports,
     results,
     schedules,
+    setup,
     undelete,
 )
+from worker.service.json import overview as health
 from worker.service.schedules import schedule_actions
 from worker.service.setup import etcd_fetch
 
@@ -151,7 +149,7 @@ SECTIONS_BY_BLOCK: dict[str, Sequence[JsonObject]] = {
         read_section(overview.StatusAnswer),
         read_section(console.LinkAnswer),
         read_section(health.InspectionAnswer),
-        read_section(doctor.DoctorAnswer),
+        read_section(setup.DoctorAnswer),
         read_section(backups.BackupAnswer),
         read_section(backups.BackupListAnswer),
         JsonObject(
@@ -161,10 +159,10 @@ SECTIONS_BY_BLOCK: dict[str, Sequence[JsonObject]] = {
                 "describes it."
             ),
         ),
-        read_section(backups.VerificationAnswer, verify.CheckedSnapshot, backups.ProofAnswer),
-        read_section(verify.CheckedSnapshot),
+        read_section(backups.VerificationAnswer, pull.CheckedSnapshot, backups.ProofAnswer),
+        read_section(pull.CheckedSnapshot),
         read_section(backups.PruneAnswer),
-        read_section(protect.ProtectionAnswer),
+        read_section(retention.ProtectionAnswer),
         read_section(etcd_fetch.FetchedRelease),
         JsonObject(
             "quorate snapshots import",
@@ -209,7 +207,7 @@ SECTIONS_BY_BLOCK: dict[str, Sequence[JsonObject]] = {
         JsonObject("quorate watch", introduction=("The object is that of the command that started the operation.")),
         read_section(open_operation.DecisionAnswer),
         read_section(results.HeldChangeAnswer),
-        read_section(accept.Acceptance),
+        read_section(steering.Acceptance),
         read_section(audit.TrailAnswer, audit.TrailVerificationAnswer),
     ),
     "change a cluster": (
@@ -224,12 +222,12 @@ SECTIONS_BY_BLOCK: dict[str, Sequence[JsonObject]] = {
             includes=(read_section(results.ChangeAnswer),),
         ),
         read_section(preflight.PreflightAnswer),
-        read_section(tidy.TidyAnswer),
+        read_section(restore.TidyAnswer),
     ),
     "set up": (
-        read_section(init.InitAnswer),
-        read_section(daemon.DaemonAnswer),
-        read_section(daemon.ReloadAnswer),
+        read_section(setup.InitAnswer),
+        read_section(setup.DaemonAnswer),
+        read_section(setup.ReloadAnswer),
         read_section(config.ValidatedConfig),
         JsonObject(
             "quorate config show, schema",

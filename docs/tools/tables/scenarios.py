@@ -2,7 +2,7 @@
 
 from docs.tools.tables.fields import build_model_tables
 from docs.tools.tables.markdown import REFERENCE
-from quorate.scenario.fields import ScenarioFile
+from quorate.drill.scenario import ScenarioFile
 
 PAGE = REFERENCE / "scenarios.md"
 

@@ -12,7 +12,7 @@ from quorate.backup.store_costs import (
     compute_month_costs,
     format_estimate,
 )
-from quorate.text.quantities import format_size
+from quorate.common.quantities import format_size
 
 PAGE = ROOT / "runbooks/guides/stores.md"
 REQUEST_KINDS = ("writes", "listings", "reads", "deletions")

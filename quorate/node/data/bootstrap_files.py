@@ -9,12 +9,12 @@ import posixpath
 import re
 from dataclasses import dataclass
 
-from quorate.converge import RemainingActs
+from quorate.common.converge import RemainingActs
+from quorate.common.operation_ids import ULID_LETTERS
 from quorate.node.facts.probe import NodeState, Probe
-from quorate.operation_ids import ULID_LETTERS
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_rename_command, build_write_command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 # By their names in the data. The paths are below the directory `server`.
 BOOTSTRAP_FILES = {

@@ -1,20 +1,21 @@
 """A member's files during an operation: claimed, staged, swapped, put back. The file names are the whole state."""
 
 import shlex
+from collections.abc import Mapping
 from dataclasses import dataclass
 
-from quorate.converge import RemainingActs
-from quorate.errors import Refusal
+from quorate.common.converge import RemainingActs
+from quorate.common.errors import Refusal
+from quorate.etcd.consistency_checks import is_checksum
 from quorate.node.data.directory_swap import SELINUX_FILE, DirectoryOwnership, DirectorySwap
 from quorate.node.data.free_space import (
     RESERVE_BYTES,
     WAL_BYTES,
+    IncomingFile,
     build_space_check,
     compute_staging_bytes,
     require_free_space,
 )
-from quorate.node.data.incoming_file import IncomingFile
-from quorate.node.data.staged_digest import build_digest_command
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import (
@@ -421,3 +422,29 @@ def build_trailer_check(snapshot: str, db_sha256: str, given: tuple[str, ...] = 
 
 def is_inside(path: str, directory: str) -> bool:
     return path.startswith(f"{directory}/")
+
+
+# The digest of a staged database, by which the nodes are compared: a checksum of its bytes, or its status.
+# `snapshot status` decodes every record, which takes eight times as long as a checksum. Quorate has done that already
+# for an examined snapshot, and the restore tool proves by the sha256 that it has got the same bytes.
+
+# `snapshot status` copies every value, in one thread. With Go's defaults, collecting the copies costs the most.
+STATUS_SETTINGS = "GOMAXPROCS=1 GOGC=200"
+_STATUS = f'{STATUS_SETTINGS} "$1" snapshot status "$2" --write-out=json'
+# `dd` skips the two meta pages: they count the commits of the restore tool, which also commits by a timer.
+# Before coreutils 9, `cksum` is slower than the status. It then has no `-a` either.
+_CHECKSUM = '{ dd bs=8192 skip=1 count=0 && cksum -a crc; } < "$2" 2>/dev/null'
+
+
+def build_digest_command(tool: str, database: str, digest: str, *, is_examined: bool) -> Command:
+    """Write the digest of a database to a file. A failed command leaves an earlier digest as it is."""
+    measure = f"{_CHECKSUM} || {_STATUS}" if is_examined else _STATUS
+    script = f'd=$({measure}) && echo "$d" > "$3"'
+    return Command(("sh", "-c", script, "status", tool, database, digest))
+
+
+def list_undecided_nodes(digests: Mapping[str, str]) -> tuple[str, ...]:
+    """List the nodes whose status is needed too. Equal bytes prove equal content, but other bytes prove nothing."""
+    if len(set(digests.values())) == 1:
+        return ()
+    return tuple(name for name, digest in digests.items() if is_checksum(digest))

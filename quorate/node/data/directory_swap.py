@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from quorate.errors import Refusal
+from quorate.common.errors import Refusal
 from quorate.node.facts.probe import NodeState
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_rename_command

@@ -4,17 +4,16 @@ import json
 import shlex
 from dataclasses import dataclass
 
-from quorate.converge import ActRun, RemainingActs, Wait
-from quorate.errors import Corrupt
-from quorate.node.data.data_directory import DataDir, RestoreCommand
+from quorate.common.converge import ActRun, RemainingActs, Wait
+from quorate.common.errors import Corrupt
+from quorate.node.data.data_directory import STATUS_SETTINGS, DataDir, RestoreCommand
 from quorate.node.data.free_space import build_space_check, compute_staging_bytes
-from quorate.node.data.staged_digest import STATUS_SETTINGS
 from quorate.node.facts.probe import NodeState
 from quorate.node.supervision.log_errors import RESOURCE_MESSAGES
 from quorate.node.supervision.process_kind import ProcessKind
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import add_early_sync, get_parent
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 DAMAGE_EXIT = 65
 # The file has no checksum, so `snapshot status` checks its pages, beside the restore. It ends with 1 after a failed

@@ -5,7 +5,7 @@ import shlex
 from typing import NamedTuple
 
 from quorate.remote.command import Command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 PRINT_FILES_SCRIPT = r"""for f; do
   [ ! -f "$f" ] || printf '%s\t%s\n' "$(readlink -f -- "$f")" "$(base64 -w0 "$f")"

@@ -1,10 +1,12 @@
-"""The programs that Quorate calls on a node and that a small Linux may lack, with their packages.
+"""The programs that Quorate needs on a node: those of its packages, and those of etcd from the store."""
 
-Each system with systemd has the others: a shell, bash, coreutils, grep, sed and util-linux.
-"""
-
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+
+from quorate.common.digest_fields import NotApproved
+
+# The programs that Quorate calls on a node and that a small Linux may lack, with their packages.
+# Each system with systemd has the others: a shell, bash, coreutils, grep, sed and util-linux.
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,3 +81,31 @@ def list_missing_packages(missing_by_node: Mapping[str, frozenset[str]]) -> Iter
     for package in NEEDED_PACKAGES:
         if nodes := tuple(name for name, missing in missing_by_node.items() if package.debian in missing):
             yield MissingPackage(package, nodes)
+
+
+# A program of etcd in the store or in `etcd.programs`, as described to the code that uploads it to a node.
+
+UNSIGNED_TOOL_GATE = "tool-unsigned"
+
+
+@dataclass(frozen=True, slots=True)
+class StoredTool:
+    """`sha256` and `size_bytes` belong to the program, `stored_sha256` to the packed object."""
+
+    key: str
+    program: str
+    version: str
+    size_bytes: int
+    sha256: str
+    stored_sha256: str
+    # Why no trusted key vouches for it; then it runs only if a person says so. That depends on the keys of who looks,
+    # so the digest covers the hash and the override instead.
+    unsigned: NotApproved[str] = ""
+
+    @property
+    def is_local(self) -> bool:
+        """Tell whether the tool comes from `etcd.programs`. Then `key` is that path on Quorate's machine."""
+        return not self.stored_sha256
+
+    def may_run(self, overrides: Collection[str]) -> bool:
+        return not self.unsigned or UNSIGNED_TOOL_GATE in overrides

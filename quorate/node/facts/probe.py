@@ -6,17 +6,17 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
 from quorate.inventory.distributions import find_unit_distribution
-from quorate.node.facts import containers, diagnostics, effective_flags, file_listing, processes, static_pod_state
+from quorate.node.facts import diagnostics, effective_flags, file_listing, processes, static_pods
+from quorate.node.facts import processes as containers
 from quorate.node.facts.diagnostics import DiagnosticsRequest, NodeDiagnostics
+from quorate.node.facts.effective_flags import normalize_path
 from quorate.node.facts.file_listing import TextSearch
-from quorate.node.facts.flag_values import normalize_path
-from quorate.node.facts.needed_programs import parse_missing_packages
+from quorate.node.facts.needed_programs import StoredTool, parse_missing_packages
 from quorate.node.facts.processes import NodePrograms, PodManifest
-from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.facts.unit_command import is_program, resolve_unit_command
 from quorate.remote.guard import parse_claim_holder
 from quorate.remote.mounts import MissingMount, parse_missing_mounts
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 UNIT_PROPERTIES = (
     "Id,LoadState,ActiveState,SubState,MainPID,User,Group,DropInPaths,NeedDaemonReload,"
@@ -385,7 +385,7 @@ class ProcessFlags:
             if not processes.parse_service_name(cgroup) and "kubepods" not in cgroup
         }
 
-    def of_pod(self, pod: static_pod_state.PodState) -> str:
+    def of_pod(self, pod: static_pods.PodState) -> str:
         """Return the pid of the etcd in a static pod, which a wrapper may have started; "" if it has none."""
         inside = (pid for pid, cgroup in self.cgroups.items() if any(uid in cgroup for uid in pod.uids))
         etcds = {pid for pid, argv in self.argv.items() if is_program(argv[0], (processes.ETCD_PROGRAM,))}
@@ -405,15 +405,15 @@ def _parse_pods(rows: list[list[str]]) -> dict[str, UnitState]:
     )
     return {
         manifest: _parse_pod(manifest, pod, process_flags, written)
-        for manifest, pod in static_pod_state.parse_pods(rows).items()
+        for manifest, pod in static_pods.parse_pods(rows).items()
     }
 
 
 def _parse_pod(
-    manifest: str, pod: static_pod_state.PodState, process_flags: ProcessFlags, written: dict[str, PodManifest]
+    manifest: str, pod: static_pods.PodState, process_flags: ProcessFlags, written: dict[str, PodManifest]
 ) -> UnitState:
     """Build the state of a static pod. If no process is known to belong to it, the flags come from its manifest."""
-    pid = process_flags.of_pod(pod) if static_pod_state.get_container_name(manifest) == processes.ETCD_PROGRAM else ""
+    pid = process_flags.of_pod(pod) if static_pods.get_container_name(manifest) == processes.ETCD_PROGRAM else ""
     would = written.get(manifest)
     argv = process_flags.argv[pid] if pid else would.argv if would else ()
     if argv[1:] and not pod.running and any(each[1:] == argv[1:] for each in process_flags.argv.values()):

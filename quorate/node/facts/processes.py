@@ -2,14 +2,15 @@
 
 import base64
 import re
+import shlex
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Any
 
 import yaml
 
-from quorate.node.facts.secret_mask import MASK_SECRETS
-from quorate.text.yaml_reader import load_typed_yaml
+from quorate.common.advice import advise
+from quorate.common.yaml_reader import load_typed_yaml
 
 ETCD_PROGRAM = "etcd"
 API_SERVER_PROGRAM = "kube-apiserver"
@@ -198,3 +199,55 @@ def _parse_container(path: str, pod: str, container: dict[str, Any], volumes: di
 def compute_probe_patience_s(probe: dict[str, Any]) -> float:
     """Compute the time between the first failure and the last one, with the kubelet's defaults."""
     return float((int(probe.get("failureThreshold", 3)) - 1) * int(probe.get("periodSeconds", 10))) if probe else 0.0
+
+
+# Recognise a unit that starts etcd in a container. Such an etcd may outlive a stop of its unit.
+
+RUNTIMES = ("docker", "docker-compose", "podman", "nerdctl", "ctr", "rkt")
+NEEDS_PAGE = advise("page", "needs", comment="says how etcd has to be run")
+
+# The command of each unit, and the scripts in it without comments, are searched for a line that starts a container.
+_SEARCH = r"""
+for u in UNITS; do
+  w=$(systemctl show -p ExecStart --value -- "$u" | sed -n 's/.*argv\[\]=\(.*\) ; ignore_errors=.*/\1/p')
+  { printf '%s\n' "$w"; for f in $w; do
+    case "$f" in /*) [ -f "$f" ] && [ "$(head -c 2 "$f" | tr -d '\0')" = '#!' ] && head -c 65536 "$f" ;; esac
+  done; } | awk -v unit="$u" '
+    /^[ \t]*#/ {next}
+    sub(/\\$/, "") {line = line $0; next}
+    {line = ";" tolower(line $0) " "; gsub(/[\t"{}]/, " ", line)}
+    {sub(/sdnotify-proxy +[^ ]+ /, ";", line)}
+    match(line, /([;|&(]| exec| sudo| -c|;exec|;sudo) *([^ ]*\/|\$ *)?(RUNTIMES) ([^;|&]* )?(run|start|up) /) {
+      line = substr(line, RSTART); match(line, /(RUNTIMES) /)
+      print "runtime\t" unit "\t" substr(line, RSTART, RLENGTH - 1); exit}
+    {line = ""}'
+done
+"""
+
+
+def build_runtime_script(units: tuple[str, ...]) -> str:
+    """Build a POSIX shell script that prints the container runtime of each unit that has one."""
+    return _SEARCH.replace("RUNTIMES", "|".join(RUNTIMES)).replace("UNITS", shlex.join(units)) if units else ""
+
+
+def parse_runtimes(rows: list[list[str]]) -> dict[str, str]:
+    return {row[1]: row[2] for row in rows if row[0] == "runtime" and len(row) == 3}
+
+
+# Hide tokens and passwords in the settings of units before they leave the node, because sudo may record a probe.
+# The tokens in etcd's own flags are no secrets, and stay.
+
+_VARIABLES = (
+    "(K3S|RKE2|K0S)_([A-Z_]*TOKEN|DATASTORE_ENDPOINT|VPN_AUTH)|ETCDCTL_USER"
+    "|[A-Z0-9_]*(PASSWORD|CLIENT_SECRET|SECRET_KEY|ACCESS_KEY|SESSION_TOKEN)"
+)
+_FLAGS = "(agent-)?token|[a-z0-9-]*(password|secret-key|access-key|session-token)|vpn-auth|datastore-endpoint"
+_VALUE = r"""("[^"]*"|'[^']*'|[^ "'$;]*)"""
+_RULES = (
+    # No probe needs the arguments of K3s or RKE2. `read_server_state` reads them with consent.
+    r"s/([ \/=](k3s|rke2) (server|agent)) .* ; ignore_errors=/\1 ; ignore_errors=/",
+    rf"/k3s|rke2/ s/( -t[= ]+){_VALUE}/\1hidden/g",
+    rf"s/((^|[ \t])--?({_FLAGS})[= ]+){_VALUE}/\1hidden/g",
+    rf"s/(({_VARIABLES})=){_VALUE}/\1hidden/g",
+)
+MASK_SECRETS = shlex.join(("sed", "-E", ";".join(_RULES)))  # a filter, as shell text

@@ -16,7 +16,7 @@ from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.firewall.block_removed import get_address_family
 from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.remote.command import Command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 DRAIN_TABLE = "inet quorate-drain"
 REMOVE_TABLE = f"table {DRAIN_TABLE}\ndelete table {DRAIN_TABLE}\n"  # no error if there is none

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from quorate.converge import RemainingActs
+from quorate.common.converge import RemainingActs
 from quorate.etcd.members import compute_quorum
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster

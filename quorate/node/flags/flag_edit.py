@@ -4,12 +4,10 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from quorate.digest_fields import Added
-from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX
-from quorate.node.facts.file_listing import build_file_listing
-from quorate.node.facts.flag_values import is_same_value
+from quorate.common.digest_fields import Added
+from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX, is_same_value
+from quorate.node.facts.file_listing import PRINT_FILES_SCRIPT, build_file_listing
 from quorate.node.facts.probe import UnitState
-from quorate.node.flags.k3s_arguments import add_argument, find_arguments
 from quorate.node.supervision.supervised_processes import get_process
 from quorate.remote.command import Command
 
@@ -220,3 +218,75 @@ def build_newer_file_query(unit: UnitState) -> Command | None:
     if not (unit.pid and (config := unit.flags.get(CONFIG_FILE_FLAG))):
         return None
     return Command(("sh", "-c", _NEWER_FILE, "newer", unit.directory(config) or config, str(unit.pid)))
+
+
+# The flags of K3s's etcd: entries of `etcd-arg` in its configuration files, and `--etcd-arg` in its unit.
+# K3s reads config.yaml, then config.yaml.d by name, then its command line. The key `etcd-arg` replaces the entries of
+# earlier files, and `etcd-arg+` adds to them. Source: pkg/configfilearg/parser.go of K3s.
+
+USUAL_CONFIG = "/etc/rancher/k3s/config.yaml"
+ADDED_FILE = "zz-etcd-flags.yaml"  # the last one by its name
+ADDED_KEY = "etcd-arg+:\n"
+_KEY = re.compile(r"""^["']?etcd-arg(?P<appends>\+?)["']?:.*(?:\n(?:[ \t#-].*|\r?$))*""", re.MULTILINE)
+_OPTION = re.compile(r"""--etcd-arg[=\s"'\\]+\S+""")
+
+
+def find_config_path(unit_files: Mapping[str, str]) -> str:
+    """Return the main configuration file of a server. The variable wins over the option."""
+    variable = r"""^(?![ \t]*[#;]).*\bK3S_CONFIG_FILE=["']?(/[^\s"']+)"""
+    named = [path for text in unit_files.values() for path in re.findall(variable, text, re.MULTILINE)]
+    written = [
+        path
+        for text in unit_files.values()
+        for path in re.findall(r"""[\s"'](?:--config|-c)[=\s"'\\]+(/[^\s"']+\.ya?ml)""", text)
+    ]
+    return str(next(iter((*named[-1:], *written[-1:])), USUAL_CONFIG))
+
+
+def build_config_listing(config: str) -> Command:
+    script = f'export LC_ALL=C; set -- "$1" "$1".d/*.y*ml\n{PRINT_FILES_SCRIPT}'
+    return Command(("sh", "-c", script, "settings", config))
+
+
+def build_added_path_query(config: str) -> Command:
+    """Print the real path of the added file, by which a listing names it. It need not exist yet."""
+    return Command(("readlink", "-m", "--", f"{config}.d/{ADDED_FILE}"))
+
+
+def find_arguments(texts: Mapping[str, str], flag: str) -> dict[str, list[re.Match[str]]]:
+    """Find the entries of a flag that K3s passes on to etcd. `texts` are in the order in which K3s reads them."""
+    entry = re.compile(rf"""(?<![\w-])-{{0,2}}(?P<name>{flag})=(?P<value>(?:[^\s"'\\,\]]|,(?=\w+=[tf]))+)""")
+    found: dict[str, list[re.Match[str]]] = {}
+    for path, text in texts.items():
+        keys = list(_KEY.finditer(text))
+        if any(not each["appends"] for each in keys):
+            found = {}
+        spans = (each.span() for each in (*keys, *_OPTION.finditer(text)))
+        found[path] = [each for span in spans for each in entry.finditer(text, *span)]
+    return found
+
+
+def add_argument(text: str, flag: str, value: str) -> str:
+    """Add an entry to the text of the added file."""
+    head = text or f"# Flags for etcd, from `quorate set-flags`.\n{ADDED_KEY}"
+    indent = next(iter(re.findall(r"^([ \t]*)- ", head, re.MULTILINE)), "  ")
+    return f"{head.rstrip()}\n{indent}- {flag}={value}\n"
+
+
+# Tell which installer has written a file of etcd's settings, and will write it again.
+
+KUBESPRAY_FILE = "/etc/etcd.env"
+_NAMED_TOOL = re.compile(
+    r"^[ \t]*[#;].*\b(ansible|puppet|chef|salt|terraform|cloud-init)\b", re.IGNORECASE | re.MULTILINE
+)
+
+
+def find_installer(path: str, text: str) -> str:
+    """Name the next run that overwrites the file; "" if none is known."""
+    if path == KUBESPRAY_FILE and "ETCD_INITIAL_CLUSTER_TOKEN=k8s_etcd" in text:
+        return "the next run of Kubespray"
+    if tool := _NAMED_TOOL.search(text):
+        return f"the next run of {tool[1].capitalize()}"
+    if "--etcd-arg" in text and path.endswith(".service"):
+        return "the next run of the installer of K3s"
+    return "the next update of etcd's package" if is_from_package(path) else ""

@@ -8,17 +8,19 @@ the member's usual address and for clients on loopback only, so that no client r
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from quorate.converge import RemainingActs, Wait
-from quorate.errors import BadInput, CommandFailed, Refusal
+from quorate.common.converge import RemainingActs, Wait
+from quorate.common.errors import BadInput, CommandFailed, Refusal
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import DataDir
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.data.free_space import build_space_check, compute_staging_bytes
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.node.join.member_join_trial import MemberJoinTrial
 from quorate.node.programs.temporary_etcd import (
     CLIENT_PORT,
+    OUTPUT_TO_FILE,
+    PEER_PORT,
+    build_unit_start,
     choose_etcd_program,
     describe_missing_etcd,
     find_etcd_program,
@@ -26,11 +28,10 @@ from quorate.node.programs.temporary_etcd import (
     is_login_unknown,
     list_client_tls_flags,
 )
-from quorate.node.programs.transient_unit import build_unit_start
-from quorate.node.supervision.log_tail import build_journal_command
+from quorate.node.supervision.process_kind import build_journal_command
 from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Command
-from quorate.remote.disk_sync import get_parent
+from quorate.remote.disk_sync import build_write_command, get_parent
 
 POLL_S = 0.2
 COPIED_FLAGS = (
@@ -214,3 +215,156 @@ def list_peer_tls_flags(flags: Mapping[str, str]) -> Iterator[str]:
         flag = PEER_FLAG_NAMES.get(name, f"peer-{name}")
         if value := flags.get(flag) or flags.get(f"{PEER_TLS_SECTION}.{name}", ""):
             yield f"--{flag}={value}"
+
+
+# Try a new member's program, account, flags and files on its node before the old member is removed.
+
+TRIAL_S = 50
+MEMBERSHIP_FLAGS = ("initial-cluster", "initial-cluster-state", "initial-advertise-peer-urls", "listen-peer-urls")
+# Its errors must reach us: etcd 3.4 logs straight to the journal by default, and any version may log to a file.
+LOG_FLAGS = ("log-output", "log-outputs", "enable-log-rotation")
+# An etcd that is missing from the other members' list ends with this error; any other error comes before it.
+_ASK = '"$@"; grep -qs "error validating peerURLs" "$0" || { tail -n 40 "$0"; exit 1; }'
+
+
+@dataclass(frozen=True, slots=True)
+class MemberJoinTrial:
+    """Two runs of etcd on an empty directory. The other members store nothing about it."""
+
+    binary: str
+    user: str
+    flags: tuple[str, ...]  # flags of the new member
+    operation: str
+    directory: str
+    looks: DirectoryOwnership
+
+    @property
+    def unit(self) -> str:
+        return f"quorate-trial-{self.operation}.service"
+
+    @property
+    def peer(self) -> str:
+        """Peer URL on loopback, which only the node itself can reach."""
+        secure = any(word.startswith("--initial-advertise-peer-urls=https:") for word in self.flags)
+        return f"{'https' if secure else 'http'}://127.0.0.1:{PEER_PORT}"
+
+    def look(self) -> Probe:
+        return Probe(paths=(self.directory,), units=(self.unit,))
+
+    def serve(self) -> tuple[Command, ...]:
+        """Run etcd as a cluster of its own, so that it reads all its files for clients.
+
+        It reads them only after it has reported that it is ready, hence the pause. RuntimeMaxSec ends it if a broken
+        connection keeps Quorate from stopping it.
+        """
+        limits = (f"--property=TimeoutStartSec={TRIAL_S}", f"--property=RuntimeMaxSec={TRIAL_S}")
+        run = build_unit_start(f"--unit={self.unit}", "--property=Type=notify", *limits, user=self.user)
+        return (
+            self._empty(),
+            Command((*run, *self._argv(f"--initial-cluster={self._name}={self.peer}"))),
+            Command(("sleep", "1")),
+            Command(("systemctl", "is-active", self.unit)),
+        )
+
+    def ask(self) -> tuple[Command, ...]:
+        """Let etcd ask the other members for their list, as it will when it joins.
+
+        It is not in the list, so it ends.
+        """
+        theirs = next((word for word in self.flags if word.startswith("--initial-cluster=")), "--initial-cluster=")
+        others = (each for each in theirs.partition("=")[2].split(",") if not each.startswith(f"{self._name}="))
+        cluster = f"--initial-cluster={','.join((*others, f'{self._name}={self.peer}'))}"
+        run = build_unit_start("--wait", "--collect", f"--property=RuntimeMaxSec={TRIAL_S}", user=self.user)
+        output = f"{self.directory}/output"
+        argv = (*run, *OUTPUT_TO_FILE, output, *self._argv(cluster, "--initial-cluster-state=existing"))
+        return self._empty(), Command(("sh", "-c", _ASK, output, *argv))
+
+    def end(self, seen: NodeState) -> tuple[Command, ...]:
+        """Remove everything that the trial has left."""
+        unit = seen.units.get(self.unit, UnitState(self.unit))
+        stop = () if unit.gone else (Command(("systemctl", "stop", self.unit)),)
+        reset = (Command(("systemctl", "reset-failed", self.unit)),) if unit.state == "failed" else ()
+        remove = (Command(("rm", "-rf", self.directory)),) if self.directory in seen.paths else ()
+        return (*stop, *reset, *remove)
+
+    def journal(self) -> Command:
+        return build_journal_command(self.unit)
+
+    def _empty(self) -> Command:
+        user, _, group = self.looks.owner.partition(":")
+        return Command(("install", "-d", "-m", "0700", "-o", user, "-g", group, self.directory))
+
+    @property
+    def _name(self) -> str:
+        return next((word for word in self.flags if word.startswith("--name=")), "--name=default").partition("=")[2]
+
+    def _argv(self, *membership: str) -> Iterator[str]:
+        """Build the command line with `membership` in place of the member's own membership flags."""
+        yield from (self.binary, f"--data-dir={self.directory}", "--log-outputs=stderr")
+        replaced = (*MEMBERSHIP_FLAGS, *LOG_FLAGS)
+        yield from (word for word in self.flags if word.removeprefix("--").partition("=")[0] not in replaced)
+        yield from (*membership, f"--initial-advertise-peer-urls={self.peer}", f"--listen-peer-urls={self.peer}")
+
+
+# Prepare a server of a distribution, so that it joins its cluster by itself on an empty directory.
+#
+# A server without data and without an address to join founds a cluster of its own. So a file with that address is
+# written before anything else changes, and it is removed only when the server has data.
+#
+# Every server gets the file, because its own `server` may name a load balancer or a server that is down. The file
+# does
+# not stay: it may name the token's file, which would overrule the configuration after a rotation of the token.
+
+
+@dataclass(frozen=True, slots=True)
+class JoinFile:
+    """The file of settings that makes a server join through `url`. Its text holds no secret."""
+
+    path: str
+    text: str
+    url: str
+
+
+@dataclass(frozen=True, slots=True)
+class MemberRejoin:
+    """One rejoin by one operation. The empty directory gets the name of staged data, so a swap puts it in place."""
+
+    file: JoinFile
+    data: DataDir
+    ownership: DirectoryOwnership
+
+    @property
+    def log_directory(self) -> str:
+        """The directory by which a server decides that it is a member already."""
+        return f"{self.data.live}/wal" if self.data.mounted else f"{self.data.live}/member/wal"
+
+    @property
+    def tombstone(self) -> str:
+        """The file with which a removed server does not start, if a swap leaves it in place; else ""."""
+        return f"{get_parent(self.data.live)}/tombstone" if self.data.mounted else ""
+
+    def look(self) -> Probe:
+        return self.data.look() | Probe(
+            paths=tuple(filter(None, (self.log_directory, self.tombstone))), texts=(self.file.path,)
+        )
+
+    def prepare(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Write the file, then create the empty directory."""
+        path, data = self.file.path, self.data
+        if self.tombstone in seen.paths:
+            raise Refusal(f"the server would not start with {self.tombstone}: stop its unit, and remove that file")
+        if seen.texts.get(path, "").split() != self.file.text.split():
+            return Command(("mkdir", "-p", get_parent(path))), build_write_command(path, self.file.text)
+        if any(seen.has(data.staged, data.kept)):
+            return ()
+        user, _, group = self.ownership.owner.partition(":")
+        make = ("install", "-d", "-m", "0700", "-o", user, "-g", group, data.staged)
+        return (Command(make, given=(f"!{data.kept}",)),)
+
+    def undo(self, seen: NodeState, waited_s: float) -> RemainingActs[Command]:
+        return self.data.discard(seen, waited_s) or self.remove_file(seen, waited_s)
+
+    def remove_file(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Remove the file, unless the server has no data and would then found a new cluster."""
+        has_data = all(seen.has(self.file.path, self.log_directory))
+        return (Command(("rm", "-f", self.file.path)),) if has_data else ()

@@ -4,10 +4,20 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from quorate.node.facts.stored_tool import StoredTool
-from quorate.node.programs.restore_tool import IMAGE_ETCD, ImagePrograms, UploadedTool, parse_image_version
+from quorate.inventory.distributions import locate_files
+from quorate.inventory.models import Cluster
+from quorate.node.facts.needed_programs import StoredTool
+from quorate.node.facts.probe import NodeState
+from quorate.node.facts.unit_command import is_program
+from quorate.node.programs.restore_tool import (
+    IMAGE_ETCD,
+    ImagePrograms,
+    UploadedTool,
+    get_etcd_image,
+    parse_image_version,
+)
 from quorate.remote.command import Command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
 
 RELEASE_PROGRAMS = ("etcd", "etcdctl", "etcdutl")
 # Flags that name a machine, its files or its cluster; the sandbox has its own.
@@ -102,3 +112,33 @@ def build_v2_check(tool: str, *, data_dir: str, wal_dir: str, home: str) -> Comm
     """Look for keys of the v2 API, with which etcd 3.6 does not start."""
     wal = wal_dir or f"{data_dir}/member/wal"
     return Command(("sh", "-c", _CHECK_V2, "v2", tool, data_dir, wal, f"{home}/v2-check"))
+
+
+# Read which version of etcd a node would start, while none runs.
+
+# K3s prints no version of etcd, but a Go program lists its modules. A release unpacks that program below `data`.
+_K3S_SCRIPT = (
+    'for f in "$0"/data/current/bin/k3s "$(command -v k3s)"; do '
+    "LC_ALL=C grep -a -o -m 1 'k3s-io/etcd/server/v3[[:space:]@]v[0-9.]*' -- \"$f\" 2>/dev/null && break; done; true"
+)
+
+
+def get_image_version(cluster: Cluster, node: NodeState) -> str:
+    """Return the version in the tag of etcd's static pod; "" if there is none."""
+    return parse_image_version(get_etcd_image(cluster.etcd, node))
+
+
+def build_version_query(cluster: Cluster, node: NodeState) -> Command | None:
+    """Build a command that prints the version; None if the node has no program that tells it."""
+    files = locate_files(cluster.distribution, cluster.etcd.data_dir)
+    if cluster.distribution == "k3s":
+        return Command(("sh", "-c", _K3S_SCRIPT, files.root))
+    unit = node.units.get(cluster.etcd.process)
+    program = files.etcd_program or (unit.argv[0] if unit and unit.argv else "")
+    return Command((program, "--version")) if program and is_program(program, ("etcd",)) else None
+
+
+def parse_etcd_version(text: str) -> str:
+    """Parse the first version of etcd in the output of that command, or in the name of an archive; "" if none."""
+    found = re.search(r"(?<![\d.])3\.\d+\.\d+", text)
+    return found[0] if found else ""

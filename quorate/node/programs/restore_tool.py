@@ -8,15 +8,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
-from quorate.advice import Advice, advise
-from quorate.converge import RemainingActs
-from quorate.errors import CommandFailed, Refusal
+from quorate.common.advice import Advice, advise
+from quorate.common.converge import RemainingActs
+from quorate.common.errors import CommandFailed, Refusal
 from quorate.etcd.members import get_minor_version, parse_version
 from quorate.inventory.machines import EtcdSettings
-from quorate.node.data.free_space import MIB, RESERVE_BYTES, build_space_check
-from quorate.node.data.incoming_file import IncomingFile
+from quorate.node.data.free_space import MIB, RESERVE_BYTES, IncomingFile, build_space_check
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.node.facts.stored_tool import StoredTool
 from quorate.remote.command import Command
 
 NOEXEC_REASON = "its file system is mounted with noexec; set `lock_dir` to a directory in which programs may run"

@@ -4,17 +4,16 @@ import base64
 import gzip
 import shlex
 
-from quorate.database.sample_snapshot import build_sample_snapshot
-from quorate.etcd.revision_bump import BUMP_MIN, can_bump_revision
+from quorate.etcd.consistency_checks import BUMP_MIN, can_bump_revision
+from quorate.etcd.database.tree_writer import build_sample_snapshot
 from quorate.node.data.data_directory import NodeClaim, RestoreCommand
 from quorate.node.data.directory_swap import DirectoryOwnership
 from quorate.node.facts.probe import NodeState
 from quorate.node.programs.restore_tool import IMAGE_PROGRAMS_DIRECTORY, NOEXEC_REASON, RestoreTool, build_image_argv
-from quorate.node.programs.transient_unit import OUTPUT_TO_FILE, build_unit_start
-from quorate.remote.batch import format_act
+from quorate.node.programs.temporary_etcd import OUTPUT_TO_FILE, build_unit_start
 from quorate.remote.command import Command, Ticket
 from quorate.remote.disk_sync import build_rename_command, build_tree_sync, build_write_command
-from quorate.remote.guard import build_guarded_command
+from quorate.remote.guard import build_guarded_command, format_act
 
 PEER_URL = "http://127.0.0.1:2380"
 SILENCE_S = 120.0  # the tool syncs several times

@@ -9,24 +9,22 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from quorate.advice import advise
-from quorate.converge import RemainingActs, Wait
-from quorate.digest_fields import Added
-from quorate.errors import BadInput, CommandFailed, Corrupt, Refusal
+from quorate.common.advice import advise
+from quorate.common.converge import RemainingActs, Wait
+from quorate.common.digest_fields import Added
+from quorate.common.errors import BadInput, CommandFailed, Corrupt, Refusal
 from quorate.etcd.members import get_minor_version
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
 from quorate.node.data.free_space import build_copy_space_check
 from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, UNREADABLE_FLAG_KEY
-from quorate.node.facts.etcd_config import add_usual_etcd
+from quorate.node.facts.etcd_settings import add_usual_etcd, get_tls_setting
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import DirectoryState, NodeState, Probe, UnitState
-from quorate.node.facts.stored_tool import StoredTool
-from quorate.node.facts.tls_files import get_tls_setting
 from quorate.node.programs.etcd_release import parse_program_version
 from quorate.node.programs.restore_tool import IMAGE_ETCD, find_local_image, find_restore_tool, get_etcd_image
-from quorate.node.programs.transient_unit import build_unit_start
 from quorate.node.supervision.log_errors import FATAL_MESSAGES, find_last_end, format_log_line, reports_damage
-from quorate.node.supervision.log_tail import build_journal_command
+from quorate.node.supervision.process_kind import build_journal_command
 from quorate.node.supervision.supervised_processes import build_process_probe, get_etcd_process
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_tree_sync, get_parent
@@ -336,3 +334,22 @@ def list_client_tls_flags(flags: Mapping[str, str]) -> tuple[str, ...]:
     """List the flags with the member's certificate for clients, from its command line or its configuration file."""
     known = {name: get_tls_setting(flags, name) for name in CLIENT_TLS_FLAGS}
     return tuple(f"--{name}={value}" for name, value in known.items() if value) if known["cert-file"] else ()
+
+
+# Run a program on a node as a transient unit of systemd, in a way that SELinux allows.
+#
+# Red Hat's policy lets systemd start only files that are labelled as programs, and a copy below /var/lib is none.
+# `env`
+# is one, and what it starts is not confined. The policy also refuses the pipe that `systemd-run --pipe` would send
+# over
+# D-Bus. So a unit gets no descriptor of the shell, and writes to the journal or to a file.
+
+ENV_PROGRAM = "/usr/bin/env"
+
+# Starts a command that is followed by a file for the output of a program, and by that program.
+OUTPUT_TO_FILE = ("sh", "-c", 'exec "$@" >"$0" 2>&1')
+
+
+def build_unit_start(*options: str, user: str = "") -> tuple[str, ...]:
+    """Build the beginning of a command line, which the program and its arguments have to follow."""
+    return ("systemd-run", "--quiet", *options, *((f"--uid={user}",) if user else ()), ENV_PROGRAM)

@@ -1,15 +1,15 @@
 """The questions that every kind of supervised process answers, such as a unit of systemd or a static pod."""
 
+import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import ClassVar, Protocol, Self
 
-from quorate.advice import Advice
-from quorate.converge import RemainingActs
+from quorate.common.advice import Advice
+from quorate.common.converge import RemainingActs
 from quorate.inventory.distributions import Distribution
-from quorate.node.facts.file_users import FileUser
 from quorate.node.facts.probe import NodeState, Probe, UnitState
-from quorate.node.supervision.log_tail import build_tail_command
+from quorate.node.facts.running_services import FileUser
 from quorate.remote.command import Command
 
 FROZEN_STATE = "frozen"  # value of `before` for a process that an earlier `quorate freeze` keeps from starting
@@ -227,3 +227,26 @@ class ProcessKind(ABC):
     @abstractmethod
     def advise_renewal(self, path: str) -> Advice:
         """Advise how to renew an authority, or a certificate that etcd does not see."""
+
+
+# Build the commands that print the end of a log, to quote it in a failure.
+# A Go program that gives up prints a stack trace after its reason, and systemd then starts it again. Both would push
+# the reason out of the last lines, so they are dropped on the node.
+
+_STACK_LINES = r"^$|^[[:space:]]|^goroutine [0-9]+ |^created by |^[^ ]+\(.*\)$"
+_ROUTINE_LINES = '"level":"(debug|info)"|^(Start|Stopp)(ing|ed) |^Failed to (start|attach) |: Scheduled restart'
+_TAIL = f"""for query; do sh -c "$query" | sed 's/,"stacktrace":.*//' |
+  grep -Ev '{_STACK_LINES}|{_ROUTINE_LINES}' | tail -n 6 | cut -c1-600; done"""
+
+
+def build_tail_command(*queries: str) -> Command:
+    """Each query is shell text that prints one log."""
+    return Command(("sh", "-c", _TAIL, "log", *queries))
+
+
+def format_journal_query(unit: str) -> str:
+    return f"journalctl --no-pager -o cat -n 200 -u {shlex.quote(unit)}"
+
+
+def build_journal_command(unit: str) -> Command:
+    return build_tail_command(format_journal_query(unit))

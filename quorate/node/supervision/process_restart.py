@@ -1,15 +1,17 @@
-"""Restart one process gracefully with other files, and undo that. Names in one directory tell how far it has come."""
+"""Restart a process with other files and undo that, and restart the kubelets of restored nodes."""
 
 import base64
 import hashlib
 from dataclasses import dataclass, replace
 
-from quorate.converge import RemainingActs
-from quorate.node.facts.probe import NodeState, Probe
-from quorate.node.facts.processes import ETCD_PROGRAM
+from quorate.common.converge import RemainingActs, Wait
+from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.processes import ETCD_PROGRAM, KUBELET_UNIT
 from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import format_replacement
+
+# Restart one process gracefully with other files, and undo that. Names in one directory tell how far it has come.
 
 ETCD_GRACE_S = 30.0  # etcd waits up to 7 s for open streams
 
@@ -98,3 +100,37 @@ def build_file_write(path: str, data: bytes, *, like: str) -> Command:
     """Write a file from standard input, with owner and mode of another one. Half of it never gets its name."""
     argv = ("sh", "-c", _WRITE, "write", path, like, hashlib.sha256(data).hexdigest())
     return Command(argv, stdin=base64.b64encode(data).decode())
+
+
+# Restart the kubelets of restored nodes; else pods that the restored data does not contain keep running.
+# kubernetes#131115 (1.29 to 1.32): pods created after the snapshot stay as phantoms.
+
+
+@dataclass(frozen=True, slots=True)
+class KubeletRestart:
+    """One restart of a running kubelet by one operation; `home` holds the mark that it is done."""
+
+    home: str
+
+    @property
+    def mark(self) -> str:
+        return f"{self.home}/kubelet-restarted"
+
+    def look(self) -> Probe:
+        return Probe(paths=(self.mark,), units=(KUBELET_UNIT,))
+
+    def restart(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Restart the kubelet; containers keep running.
+
+        If the connection breaks before the mark, a second restart is harmless.
+        """
+        unit = seen.units.get(KUBELET_UNIT, UnitState(KUBELET_UNIT))
+        if self.mark in seen.paths:
+            starting = unit.state == "activating"
+            return Wait(f"{KUBELET_UNIT} is {unit.state}", poll_s=0.5) if starting else ()
+        if unit.load != "loaded" or unit.state != "active":
+            return ()
+        return (
+            Command(("systemctl", "try-restart", KUBELET_UNIT)),
+            Command(("install", "-m", "0600", "/dev/null", self.mark)),
+        )

@@ -19,27 +19,50 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Self
 
-from quorate.advice import Advice
-from quorate.converge import RemainingActs, Wait
-from quorate.errors import Refusal
+from quorate.common.advice import Advice
+from quorate.common.converge import RemainingActs, Wait
+from quorate.common.errors import Refusal
 from quorate.node.facts.file_listing import build_file_listing
-from quorate.node.facts.file_users import FileUser
-from quorate.node.facts.node_pods import (
+from quorate.node.facts.probe import NodeState, Probe, UnitState, merge_probes
+from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, FENCED_SUFFIX, KUBELET_UNIT
+from quorate.node.facts.running_services import FileUser
+from quorate.node.facts.static_pods import (
     STOP_MARK,
     SYSTEM_NAMESPACE,
     build_container_stop,
     build_log_script,
     format_log_advice,
     format_restart_advice,
+    get_container_name,
+    get_parked_path,
 )
-from quorate.node.facts.probe import NodeState, Probe, UnitState, merge_probes
-from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM, FENCED_SUFFIX, KUBELET_UNIT
-from quorate.node.facts.static_pod_state import get_container_name, get_parked_path
-from quorate.node.supervision.port_waits import build_accept_wait, build_listener_wait
 from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.node.supervision.systemd import merge_acts
 from quorate.remote.command import Command, quote_script
 from quorate.remote.disk_sync import build_rename_command, format_durable, get_parent
+
+# Commands that wait on a node for a port of a starting process.
+# They leave the processor to that process, unlike probes, which look at all processes for static pods. They prove
+# nothing: they also succeed after their time limit, and at once on a node without `ss`. The next probe decides.
+
+
+def build_listener_wait(ports: tuple[int, ...], limit_s: int) -> Command:
+    """Build a command that returns when one of the ports listens."""
+    return _build_socket_wait("-Hltn", ports, "LISTEN", limit_s)
+
+
+def build_accept_wait(ports: tuple[int, ...], limit_s: int) -> Command:
+    """Build a command that returns when a connection to one of the ports is accepted: only then it has an inode."""
+    return _build_socket_wait("-Htne state established", ports, "ino:[1-9]", limit_s)
+
+
+def _build_socket_wait(options: str, ports: tuple[int, ...], pattern: str, limit_s: int) -> Command:
+    wanted = " or ".join(f"sport = :{port}" for port in ports)
+    loop = f"while found=$(ss {options} {wanted}); do case $found in *{pattern}*) break; esac; sleep 0.1; done"
+    return Command(("sh", "-c", f'timeout {limit_s} sh -c "$0" || true', loop))
+
+
+# Fence a static pod by moving its manifest out of the kubelet's directory; start it by moving the same file back.
 
 POLL_S = 0.25
 # The pods whose absence is an outage, and the sign that each has started. An API server listens long before it

@@ -4,21 +4,21 @@ Inventories, probes and digests hold only the name of a process. Code that needs
 and asks the result. No caller examines the name.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import get_args
 
-from quorate.converge import RemainingActs
+from quorate.common.converge import RemainingActs
+from quorate.common.released_strings import RELEASED_POD_STOP
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState, Probe, merge_probes
-from quorate.node.supervision.distribution_unit import K3sUnit
-from quorate.node.supervision.k0s_unit import K0sUnit
-from quorate.node.supervision.process_kind import ProcessGroup, ProcessKind
-from quorate.node.supervision.rke2_unit import Rke2Unit
+from quorate.node.supervision.distribution_unit import K0sUnit, K3sUnit, Rke2Unit
+from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
 from quorate.node.supervision.static_pod import StaticPod
 from quorate.node.supervision.systemd import SystemdUnit, merge_acts
 from quorate.remote.command import Command
-from quorate.text.released_strings import RELEASED_POD_STOP
+from quorate.remote.disk_sync import build_write_command
+from quorate.remote.output import contain_bad_output
 
 # Every kind of process. A name is of the first kind that recognizes it, so a special kind stands first.
 type SupervisedProcess = Rke2Unit | K0sUnit | K3sUnit | SystemdUnit | StaticPod
@@ -130,3 +130,51 @@ def list_units_left_stopped(processes: Iterable[SupervisedProcess], seen: NodeSt
     """List the units that start processes which ran at the survey, and that are stopped, but not failed or barred."""
     units = (each.starting_unit for each in processes if each.before == "active" and each.may_revive(seen))
     return tuple(dict.fromkeys(each for each in units if each in seen.units and seen.units[each].state == "inactive"))
+
+
+# A note on each frozen node that says what ran before. A thaw may have no other record left.
+
+
+@dataclass(frozen=True, slots=True)
+class FreezeNote:
+    """One line: the operation that froze the node, then each process with its earlier state.
+
+    It is valid only for processes that are still frozen.
+    """
+
+    lock_dir: str
+    cluster: str
+    text: str = ""
+
+    @property
+    def file(self) -> str:
+        return f"{self.lock_dir}/{self.cluster}/frozen"
+
+    def look(self) -> Probe:
+        return Probe(texts=(self.file,))
+
+    def write(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Write the line atomically; it replaces that of an earlier freeze."""
+        if seen.texts.get(self.file, "").strip() == self.text:
+            return ()
+        return (build_write_command(self.file, f"{self.text}\n"),)
+
+    def remove(self, seen: NodeState, _waited_s: float) -> RemainingActs[Command]:
+        """Remove the note once no process is frozen."""
+        return (Command(("rm", "-f", self.file)),) if seen.texts.get(self.file) else ()
+
+
+def format_freeze_note(operation: str, processes: Iterable[SupervisedProcess], earlier: Mapping[str, str]) -> str:
+    """Format the note. For a process that was frozen already, its state is taken from the earlier note."""
+    states = {
+        each.name: earlier.get(each.name, "active") if each.before == FROZEN_STATE else each.before
+        for each in processes
+    }
+    return " ".join([operation, *(f"{unit}={state}" for unit, state in states.items())])
+
+
+@contain_bad_output
+def parse_freeze_note(text: str) -> tuple[str, dict[str, str]]:
+    """Return the operation, and the state of each process by name."""
+    operation, _, rest = text.strip().partition(" ")
+    return operation, dict(word.split("=", 1) for word in rest.split() if "=" in word)

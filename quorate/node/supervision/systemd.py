@@ -5,15 +5,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import ClassVar, Self
 
-from quorate.advice import Advice
-from quorate.converge import RemainingActs, Wait
-from quorate.errors import DidNotConverge
+from quorate.common.advice import Advice
+from quorate.common.converge import RemainingActs, Wait
+from quorate.common.errors import DidNotConverge
 from quorate.node.facts.file_listing import PRINT_FILES_SCRIPT
-from quorate.node.facts.file_users import FileUser
 from quorate.node.facts.probe import NodeState, Probe, UnitState, merge_probes
 from quorate.node.facts.processes import ETCD_PROGRAM
-from quorate.node.supervision.log_tail import format_journal_query
-from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind
+from quorate.node.facts.running_services import FileUser
+from quorate.node.supervision.process_kind import FROZEN_STATE, ProcessGroup, ProcessKind, format_journal_query
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import SYNC_PROGRAM
 

@@ -1,24 +1,26 @@
-"""Renew a certificate and its key on a node: build the new pair beside the old one, and swap both by renames.
-
-The old pair stays beside the new one as `FILE.before-OPERATION`. The key is made by openssl on the node and never
-leaves it. The authority's key signs what Quorate has composed: `openssl x509 -req` can neither copy a subject exactly
-nor set a validity in minutes before OpenSSL 3.4.
-"""
+"""Renew the certificates of a node, and replace the files of their authority."""
 
 import base64
 import re
 import shlex
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from quorate.converge import RemainingActs
+from quorate.common.converge import RemainingActs
+from quorate.common.operation_ids import ULID_LETTERS
 from quorate.node.data.directory_swap import SELINUX_FILE
 from quorate.node.facts.probe import NodeState, Probe, merge_probes
-from quorate.operation_ids import ULID_LETTERS
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import build_write_command
-from quorate.remote.node_output import contain_bad_output
+from quorate.remote.output import contain_bad_output
+
+# Renew a certificate and its key on a node: build the new pair beside the old one, and swap both by renames.
+#
+# The old pair stays beside the new one as `FILE.before-OPERATION`. The key is made by openssl on the node and never
+# leaves it. The authority's key signs what Quorate has composed: `openssl x509 -req` can neither copy a subject
+# exactly
+# nor set a validity in minutes before OpenSSL 3.4.
 
 KEPT_PAIR_NAME = re.compile(
     rf"/.+\.before-((?:rotate-certificates|rotate-authority|update-member)-[0-7][{ULID_LETTERS}]{{25}})"
@@ -213,3 +215,49 @@ def describe_unserved(printed: str) -> str:
     """Describe the ports that do not show their new certificate; "" if all do."""
     rows = (line.split("\t") for line in printed.splitlines())
     return "; ".join(f"{row[0]} shows {row[2]} instead of {row[1]}" for row in rows if len(row) == 3)
+
+
+# The files of etcd's certificate authority on a node while it is replaced, and the proof of whom a port trusts.
+
+PEM_BLOCK = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----\s*", re.DOTALL)
+_SWAP_KEY = '[ ! -e "$2" ] || { { [ -e "$3" ] || ln -T "$1" "$3"; } && mv -T "$2" "$1" && sync -d "${1%/*}/"; }'
+# With TLS 1.3 a client learns only from its first read that its certificate was refused.
+# A port that speaks gRPC alone closes the connection unless HTTP/2 was agreed on; then it sends its settings first.
+_HANDSHAKE = r"""to=$1; shift
+ask() { printf 'GET /version HTTP/1.0\r\n\r\n' | timeout 20 openssl s_client -quiet -connect "$to" "$@" 2>/dev/null; }
+if ask "$@" | grep -aq '^HTTP/' || [ "$(ask -alpn h2 "$@" | wc -c)" -gt 0 ]; then echo accepted; fi"""
+
+
+@dataclass(frozen=True, slots=True)
+class AuthorityPlaces:
+    """The present authority by the hash of its public key, where its key is, and a node's files that trust it."""
+
+    public_key: str
+    holders: tuple[AuthorityKey, ...]
+    files: tuple[str, ...] = ()
+
+
+def add_authority(text: str, pem: str) -> str:
+    """Append a certificate. The present one stays first, because kubeadm takes the first for that of its key."""
+    return text if pem in text else f"{text.rstrip()}\n{pem}"
+
+
+def drop_authority(text: str, is_former: Callable[[str], bool]) -> str:
+    """Remove a certificate; those of other authorities stay."""
+    return PEM_BLOCK.sub(lambda found: "" if is_former(found[0]) else found[0], text)
+
+
+def format_staged_key(key: str, operation: str) -> str:
+    """Return where the new key is until the end: beside the present one."""
+    return f"{key}.quorate-{operation}-new"
+
+
+def build_key_swap(key: str, operation: str) -> Command:
+    staged = format_staged_key(key, operation)
+    return Command(("sh", "-c", _SWAP_KEY, "swap", key, staged, f"{key}.before-{operation}"))
+
+
+def build_handshake(address: str, pair: tuple[str, ...]) -> Command:
+    """Print a word if the port answers a client with this certificate and key, or without any."""
+    shown = ("-cert", pair[0], "-key", pair[1]) if pair else ()
+    return Command(("sh", "-c", _HANDSHAKE, "handshake", address, *shown))

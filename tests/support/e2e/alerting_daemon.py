@@ -14,7 +14,7 @@ from tests.support.e2e.two_stores import StoreServer, run_store_server
 from tests.support.etcd_processes import EtcdCluster, run_etcd
 from tests.support.waiting import wait_until
 from tests.support.webhook_server import WebhookServer, run_webhook_server
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 
 @dataclass(frozen=True)

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from deploy.lab.lab import Lab
+from quorate.common.yaml_reader import FieldPath, read_yaml
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import DECISION_MARK
-from quorate.text.yaml_reader import FieldPath, read_yaml
 from tests.support.fast_command import run_quorate
 
 PROTECTION = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")

@@ -10,7 +10,7 @@ import pytest
 
 from activities.adapters.etcd.client import GrpcEtcds
 from activities.adapters.local.local_secrets import LocalSecrets
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.replaced_member import etcd_target, hash_all_members, read_status
 

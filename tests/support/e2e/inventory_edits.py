@@ -6,7 +6,7 @@ from typing import Any
 
 import yaml
 
-from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.crypto.signatures import load_signing_key
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.edited_inventory import merge_fields
 

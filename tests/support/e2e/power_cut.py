@@ -9,8 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from deploy.lab.lab import Lab
-from quorate.node.facts.node_pods import STOP_MARK
-from quorate.node.facts.static_pod_state import get_parked_path
+from quorate.node.facts.static_pods import STOP_MARK, get_parked_path
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
 from quorate.remote.disk_sync import get_parent
 from tests.support.e2e.quorate_cli import run_on_node

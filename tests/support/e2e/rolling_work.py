@@ -25,7 +25,7 @@ from deploy.lab.https import Caller
 from deploy.lab.lab import Node, node_exec
 from deploy.lab.quorate_yaml import build_member_entry
 from deploy.lab.ready import api_identity
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 from tests.support.e2e.lab_histories import record_history
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers

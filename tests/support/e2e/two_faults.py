@@ -11,9 +11,9 @@ from deploy.lab.leaf_certificates import leaf_certificates
 from deploy.lab.ready import connect_etcd
 from deploy.lab.supervised import get_supervisor
 from deploy.lab.wreck import run_checked
-from quorate.advice import Advice, decode_advice
+from quorate.common.advice import Advice, decode_advice
 from quorate.diagnosis.advisor import list_command_words
-from quorate.runbook_table import NODE_COMMANDS
+from quorate.runbooks.table import NODE_COMMANDS
 from tests.support.e2e.next_commands import TypedCommand, format_session, type_command
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import BUSY_MACHINE, edit_cluster, enlist

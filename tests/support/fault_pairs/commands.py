@@ -4,7 +4,7 @@ from dataclasses import replace
 from itertools import pairwise
 
 from quorate.cluster.state import Lineage
-from quorate.diagnosis.failed_restores import FailedRestore
+from quorate.diagnosis.context import FailedRestore
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import (
     NO_OPTIONS,
@@ -18,17 +18,16 @@ from quorate.engine.plan import Plan
 from quorate.etcd.tunable_flags import QUOTA_FLAG, parse_assignments
 from quorate.node.tls.leaf_files import LeafCertificate, LeafPlace, NodeLeaves
 from quorate.node.tls.leaf_renewal import AuthorityKey
-from quorate.rolling.flags_context import FlagsContext
+from quorate.restore.freeze import plan_freeze
+from quorate.restore.replace_member import plan_replace_member
+from quorate.restore.runbook import plan_restore
+from quorate.restore.thaw import plan_thaw
+from quorate.rolling.maintain import DISARM_CORRUPT_STEP, plan_maintain
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members
-from quorate.runbooks.freeze import plan_freeze
-from quorate.runbooks.maintain import DISARM_CORRUPT_STEP, plan_maintain
-from quorate.runbooks.migrate import plan_migrate
-from quorate.runbooks.replace_member import plan_replace_member
-from quorate.runbooks.restore import plan_restore
-from quorate.runbooks.rotate_certificates import plan_rotation
-from quorate.runbooks.scale import plan_scale
-from quorate.runbooks.set_flags import plan_set_flags
-from quorate.runbooks.thaw import plan_thaw
+from quorate.rolling.migrate import plan_migrate
+from quorate.rolling.rotate_certificates import plan_rotation
+from quorate.rolling.scale import plan_scale
+from quorate.rolling.set_flags import FlagsContext, plan_set_flags
 from tests.support.fault_pairs.world import CERTIFICATE_FILE, MIB, STORE, Data, World
 from tests.support.rolling_states import row, unit_files
 

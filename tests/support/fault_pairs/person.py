@@ -3,10 +3,10 @@
 import re
 from dataclasses import dataclass, field
 
-from quorate.advice import Advice
+from quorate.common.advice import Advice
+from quorate.common.errors import QuorateError
 from quorate.diagnosis.advisor import RUNNING_DAEMON, choose_next, list_command_words
 from quorate.diagnosis.rules import collect_findings
-from quorate.errors import QuorateError
 from tests.support.fault_pairs.commands import COMMANDS, DeadEndError
 from tests.support.fault_pairs.world import Machine, World
 

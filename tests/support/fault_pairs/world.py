@@ -6,14 +6,13 @@ from datetime import datetime, timedelta
 from functools import cache
 
 from quorate.backup.catalogue import Manifest, ManifestMember
-from quorate.cluster.agreement import needs_hashes
-from quorate.cluster.connectivity import list_dial_targets
+from quorate.cluster.data_source import needs_hashes
+from quorate.cluster.outage_causes import list_dial_targets
 from quorate.cluster.state import ClusterState, Lineage
-from quorate.database.wal import LogPosition
-from quorate.diagnosis.context import DiagnosisContext
-from quorate.diagnosis.failed_restores import FailedRestore
-from quorate.errors import Corrupt, HostKeyUnknown, NoAnswer
-from quorate.etcd.hash_comparison import compare_with_first
+from quorate.common.errors import Corrupt, HostKeyUnknown, NoAnswer
+from quorate.diagnosis.context import DiagnosisContext, FailedRestore
+from quorate.etcd.consistency_checks import compare_with_first
+from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.latencies import ClusterVitals, DatabaseFigures, MemberLatencies
 from quorate.etcd.members import EtcdStatus, HashKV, ListedMember, compute_quorum
 from quorate.inventory.models import Cluster
@@ -21,7 +20,7 @@ from quorate.inventory.stores import Store
 from quorate.node.facts.certificates import YEAR_S, Certificate
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, PathState
-from quorate.node.flags.flag_comparison import record_flags
+from quorate.node.flags.unknown_flags import record_flags
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.mounts import MissingMount
 from tests.support.demo_cluster import LIVE, etcd_status

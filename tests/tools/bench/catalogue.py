@@ -16,7 +16,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from activities.adapters.crypto.signing_key import load_signing_key
+from activities.adapters.crypto.signatures import load_signing_key
 from deploy.lab import s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from deploy.lab.errors import LabError
@@ -29,7 +29,7 @@ from quorate.backup.catalogue import (
     get_snapshot_id,
     join_key,
 )
-from quorate.backup.manifest_signature import sign_manifest
+from quorate.backup.signatures import sign_manifest
 from tests.tools.bench.rows import Row
 from worker.inventory_file import load_settings
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE

@@ -29,7 +29,7 @@ from tests.tools.bench.fleet import run_quorate
 from tests.tools.bench.follower_site import run_site, wait_for_chains
 from tests.tools.bench.own_lab import own_lab
 from tests.tools.bench.rows import Row
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -16,7 +16,7 @@ from deploy.lab.errors import LabError
 from deploy.lab.https import Caller, Identity
 from deploy.lab.process import poll_until
 from tests.tools.bench.fleet import PKI, build_inventory, run_member, run_quorate
-from worker.state.follower_states import read_follower_states
+from worker.state.daemon_notes import read_follower_states
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

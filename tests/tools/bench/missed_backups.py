@@ -4,7 +4,7 @@ import math
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from quorate.schedule.due_runs import compute_schedule_offset_s
+from quorate.admission.scheduled_runs import compute_schedule_offset_s
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping

@@ -11,7 +11,7 @@ from pathlib import Path
 from deploy.lab.errors import LabError
 from deploy.lab.lab import Lab
 from deploy.lab.process import Say, poll_until
-from quorate.operation_ids import format_operation_id
+from quorate.common.operation_ids import format_operation_id
 from tests.tools.bench.command import Quorate
 from tests.tools.bench.rows import Row
 from tests.tools.soak.runs import prepare_inventory, read_daemon_status

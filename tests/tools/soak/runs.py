@@ -21,9 +21,9 @@ from deploy.lab.https import Caller
 from deploy.lab.lab import Lab
 from deploy.lab.load import encode_base64
 from deploy.lab.ready import etcd_identity
-from quorate.errors import Unreachable
-from quorate.etcd.disk_latency import FSYNCS_MIN
-from quorate.schedule.due_runs import DueResult
+from quorate.admission.scheduled_runs import DueResult
+from quorate.common.errors import Unreachable
+from quorate.etcd.latencies import FSYNCS_MIN
 from tests.tools.soak.outages import OUTAGES, freeze_store_server
 from worker.inventory_file import Settings, load_settings
 from worker.runtime.namespace_ownership import read_ownership

@@ -8,21 +8,20 @@ import pytest
 import yaml
 from temporalio.client import WorkflowUpdateFailedError
 
+from quorate.common.ssh_signatures import format_fingerprint, format_signature
 from quorate.engine.approval import APPROVAL_NAMESPACE, format_approval_message
 from quorate.engine.operation import GivenApproval
+from quorate.engine.passkeys import build_challenge, convert_assertion
 from quorate.monitoring.notifications import build_approval_notification, build_webhook_body
-from quorate.passkeys import build_challenge, convert_assertion
-from quorate.ssh_signatures import format_fingerprint, format_signature
 from tests.support.browser import PHONE, add_authenticator, check_appearance
 from tests.support.passkeys import SoftwarePasskey, build_form_fields, read_auditor_commands, run_shell
 from tests.support.restore_on_fakes import approve, wait_for_approval_request
 from tests.support.sample_fleet import HOSTILE_TEXT
 from tests.support.steered_restore import LOSS, steer_restore
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.recorded_outcome import render_record
-from worker.service.backups.timeline_events import list_operation_events
-from worker.service.console.access import INVITATION, store_link
-from worker.service.console.passkey_login import LOGIN_NAMESPACE
+from worker.cli.views.terminal import ViewStyle
+from worker.service.backup.timeline_reader import list_operation_events
+from worker.service.console.access import INVITATION, LOGIN_NAMESPACE, store_link
 from worker.service.records.record_lookup import find_record
 from worker.state.console_logins import LoginGrant
 

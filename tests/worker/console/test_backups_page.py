@@ -11,9 +11,9 @@ from dataclasses import replace
 import pytest
 from playwright.async_api import expect
 
+from quorate.common.times import format_iso_time
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.stores import Store
-from quorate.text.times import format_iso_time
 from tests.support.browser import PHONE, check_appearance
 from tests.support.console import run_console
 from tests.support.in_process_cli import InProcessCli
@@ -41,7 +41,7 @@ def day(cli):
 
 @pytest.fixture
 def console(cli, monkeypatch):
-    monkeypatch.setattr("worker.service.backups.timeline_reader.TIMELINE_WAIT_S", 50)  # the machine may be busy
+    monkeypatch.setattr("worker.service.backup.timeline_reader.TIMELINE_WAIT_S", 50)  # the machine may be busy
     with run_console(load_settings(cli.config), SettableFleetSource(build_fleet(build_health("demo")))) as console:
         yield console
 
@@ -112,7 +112,7 @@ async def test_store_that_is_away_is_unknown_until_it_returns(browser, console, 
 
 @pytest.mark.long
 def test_store_that_hangs_is_unknown(console, monkeypatch):
-    monkeypatch.setattr("worker.service.backups.timeline_reader.TIMELINE_WAIT_S", 2)
+    monkeypatch.setattr("worker.service.backup.timeline_reader.TIMELINE_WAIT_S", 2)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
     monkeypatch.setenv("STORE_KEY", "not-a-secret")
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -136,7 +136,7 @@ def test_without_temporal_or_the_right_there_is_a_command_and_no_button(console,
 
 def test_part_that_was_not_searched_is_named(console, cli, monkeypatch):
     store_day(cli.root / "store")
-    monkeypatch.setattr("quorate.continuous.search_budget.SEARCH_SEGMENTS_MAX", 7)
+    monkeypatch.setattr("quorate.continuous.log_index.SEARCH_SEGMENTS_MAX", 7)
     assert "was not searched for deletions" in console.get(PATH).text
     assert "deleted 400 keys under /sessions/ at once" in console.get(f"{PATH}?until=7h").text
 

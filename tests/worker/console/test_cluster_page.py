@@ -8,20 +8,20 @@ from urllib.parse import quote
 import pytest
 from playwright.async_api import expect
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from quorate.diagnosis.finding import Finding, Remedy
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.latencies import ClusterVitals
 from quorate.inventory.machines import Component
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import FaultKind
 from quorate.node.facts.probe import UnitState
 from tests.support.browser import PHONE, check_appearance
 from tests.support.cluster_states import HEALTHY, QUORUM_LOST
 from tests.support.console import run_fleet_console
 from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health, build_mixed_fleet
 from tests.support.state_changes import change_state
-from worker.service.health.cluster_health import summarize_health
-from worker.service.health.fleet import Fleet
+from worker.service.diagnosis.cluster_health import summarize_health
+from worker.service.diagnosis.fleet import Fleet
 from worker.service.records.operation_history import FinishedOperation, RunOutcome
 
 pytestmark = pytest.mark.slow

@@ -18,7 +18,7 @@ from tests.support.sample_fleet import (
     build_mixed_fleet,
     build_open_operation,
 )
-from worker.service.health.cluster_health import summarize_health
+from worker.service.diagnosis.cluster_health import summarize_health
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from quorate.errors import DidNotConverge, Unreachable
+from quorate.common.errors import DidNotConverge, Unreachable
 from tests.support.browser import PHONE, check_appearance
 from tests.support.restore_on_fakes import wait_for_hold, wait_for_phase
 from tests.support.sample_fleet import HOSTILE_TEXT, build_open_operation

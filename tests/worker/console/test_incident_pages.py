@@ -7,12 +7,11 @@ import pytest
 from playwright.async_api import expect
 
 from activities.adapters.local.audit_files import FileJournals
-from quorate.audit import AuditedAct
-from quorate.converge import ActRun
+from quorate.common.audit import AuditedAct
+from quorate.common.converge import ActRun
+from quorate.common.operation_ids import format_operation_id
 from quorate.engine.operation import Hold
-from quorate.etcd.outages import find_outages
-from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample
-from quorate.operation_ids import format_operation_id
+from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample, find_outages
 from quorate.report.time_format import format_elapsed
 from tests.support.browser import check_appearance
 from tests.support.console import run_console
@@ -29,7 +28,7 @@ PATH = "/clusters/demo/backups"
 
 @pytest.fixture
 def console(tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr("worker.service.backups.timeline_reader.TIMELINE_WAIT_S", 50)  # the machine may be busy
+    monkeypatch.setattr("worker.service.backup.timeline_reader.TIMELINE_WAIT_S", 50)  # the machine may be busy
     settings = load_settings(InProcessCli(tmp_path, capsys).config)
     with run_console(settings, SettableFleetSource(build_fleet(build_health()))) as console:
         yield console

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.advice import Advice, decode_advice
+from quorate.common.advice import Advice, decode_advice
 from tests.support.interface import commands
 from worker.service.console.named_commands import add_actor
 

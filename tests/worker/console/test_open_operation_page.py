@@ -9,12 +9,12 @@ import pytest
 from playwright.async_api import expect
 from temporalio.client import Client, Interceptor, OutboundInterceptor
 
+from quorate.common.errors import DidNotConverge, Unreachable
+from quorate.engine.approved_plan import SiteMachine, SiteMove
 from quorate.engine.operation import GivenApproval
 from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import Gate, HoldChoice
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.engine.site_move import SiteMachine, SiteMove
-from quorate.errors import DidNotConverge, Unreachable
 from quorate.inventory.machines import Kubernetes
 from quorate.monitoring.notifications import build_approval_notification
 from tests.support.browser import PHONE, check_appearance

@@ -8,12 +8,11 @@ import pytest
 from playwright.async_api import expect
 
 from activities.undelete.deleted_objects import KeptReadings
-from quorate.advice import advise, decode_advice
+from quorate.common.advice import advise, decode_advice
 from quorate.engine.options import RevertOptions
-from quorate.engine.reversion import Reversion, RevertItem
-from quorate.engine.undeletion import Omission, UndeleteChoice
+from quorate.engine.undeletion import Omission, Reversion, RevertItem, UndeleteChoice
 from quorate.inventory.models import Cluster
-from quorate.runbooks.revert import plan_revert
+from quorate.undelete.revert import plan_revert
 from tests.support.browser import check_appearance
 from tests.support.console import run_console
 from tests.support.demo_plans import plan as build_demo_plan
@@ -24,12 +23,12 @@ from tests.support.sample_fleet import SettableFleetSource, build_fleet, build_h
 from tests.support.sample_history import store_day
 from worker.console.operation_view import build_plan_view
 from worker.console.pages.plan import PLAN_THREADS
-from worker.console.plan_links import link_plan
+from worker.console.routes import link_plan
 from worker.inventory_file import load_settings
-from worker.service.console.plan_commands import find_plan_command
-from worker.service.mistakes.undelete import build_undelete_request
+from worker.service.console.plan_preview import find_plan_command
 from worker.service.requester import Requester
 from worker.service.store_reads import GROUP_THREADS_MAX
+from worker.service.undelete.undelete import build_undelete_request
 
 pytestmark = pytest.mark.slow
 PATH = "/clusters/demo/plan"

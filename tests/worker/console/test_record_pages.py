@@ -8,18 +8,18 @@ from zipfile import ZipFile
 import pytest
 from playwright.async_api import expect
 
+from quorate.common.operation_ids import format_operation_id
 from quorate.drill.coverage import DrillCoverage
 from quorate.monitoring.metrics import RunOutcome
-from quorate.operation_ids import format_operation_id
-from quorate.runbook import DrillVerdict
+from quorate.runbooks.row import DrillVerdict
 from tests.support.browser import check_appearance
 from tests.support.console import run_console, run_fleet_console
 from tests.support.in_process_cli import InProcessCli
 from tests.support.sample_fleet import HOSTILE_NAME, HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
 from tests.support.sample_history import DAY_S, RESTORE, copy_real_records, record_drill
 from worker.inventory_file import load_settings
-from worker.service.health.cluster_summary import ClusterSummary
-from worker.service.health.fleet import Fleet
+from worker.service.diagnosis.cluster_summary import ClusterSummary
+from worker.service.diagnosis.fleet import Fleet
 from worker.service.operations.drills import list_last_drills
 from worker.service.records.operation_history import FinishedOperation, OperationHistory
 from worker.service.schedules.schedule_status import ScheduleStatus

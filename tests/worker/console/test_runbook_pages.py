@@ -11,8 +11,8 @@ from tests.support.console import run_fleet_console
 from tests.support.in_process_cli import InProcessCli
 from tests.support.sample_fleet import build_fleet
 from worker.console.pages.runbooks import load_page_index
-from worker.console.runbook_html import render_runbook
-from worker.service.page_index import read_page_index
+from worker.console.rendering import render_runbook
+from worker.service.pages import read_page_index
 
 pytestmark = pytest.mark.slow
 

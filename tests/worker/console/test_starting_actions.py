@@ -18,7 +18,7 @@ from worker.__main__ import run_command_line
 from worker.daemon.temporal.schedules import reconcile_schedules
 from worker.inventory_file import load_settings
 from worker.scenarios import list_shipped_scenarios
-from worker.service.console.safe_runs import has_safe_drill
+from worker.service.console.steering import has_safe_drill
 from worker.service.records.audit_trail import parse_audit_records, verify_trail
 from worker.service.schedules.schedule_status import read_schedule_status, survey_schedules
 

@@ -6,10 +6,10 @@ import tempfile
 from pathlib import Path
 
 from activities.user_files import read_open_file, read_user_file
+from quorate.common.errors import BadInput
+from quorate.common.ssh_signatures import parse_public_key
 from quorate.engine.approval import APPROVAL_NAMESPACE, format_signers
-from quorate.errors import BadInput
-from quorate.ssh_signatures import parse_public_key
-from worker.service.operations.approval import PendingApproval
+from worker.service.operations.steering import PendingApproval
 
 
 def sign_approval(pending: PendingApproval, digest: str, key: Path | None, signature_file: Path | None) -> str:

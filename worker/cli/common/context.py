@@ -1,31 +1,31 @@
 """The context of a command: the root options, the selected inventory, the typed command, and its answer."""
 
 import re
+import shlex
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import typer
 
-from quorate.advice import NO_ADVICE, Advice
-from quorate.errors import QuorateError, Refusal
-from worker.cli.common.command_line import rebuild_command_line
-from worker.cli.common.moment_options import MOMENT_PARAMETERS, find_offered_revision
+from quorate.common.advice import NO_ADVICE, PROGRAM, Advice
+from quorate.common.errors import QuorateError, Refusal
+from worker.cli.common.options import MOMENT_PARAMETERS, find_offered_revision
 from worker.cli.common.output import OutputForm, get_colours, print_json, print_text, print_warning
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.terminal import get_columns
+from worker.cli.views.terminal import ViewStyle, get_columns
 from worker.service.answer import Answer, build_error_answer, convert_field
 from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings
 
 if TYPE_CHECKING:
-    from activities.engine.store_watch import StoreProbe
+    from activities.engine.store_group import StoreProbe
     from quorate.inventory.stores import Store
     from worker.inventory_file import Settings
     from worker.runtime.store_wiring import StoreWiring
     from worker.runtime.wiring import Wiring
+
 
 STORE_READERS = re.compile(r"quorate ((plan )?restore|undelete|revert|changes) ")
 
@@ -126,7 +126,7 @@ class CliContext:
                 advice, lambda: (self.settings or self.read_settings()).inventory, self.rebuild_command()
             )
         if (settings := self.settings) and self.context:
-            from worker.runtime.daemon_service import find_owning_unit
+            from worker.runtime.daemon_status import find_owning_unit
             from worker.service.installation_advice import fit_to_installation
 
             name = self.context.params.get("actor_option") or ""
@@ -160,3 +160,58 @@ def get_cli_context(ctx: typer.Context, output: OutputForm | None = None) -> Cli
     assert cli is not None, "the root command sets it"
     cli.context, cli.output = ctx, output or cli.output
     return cli
+
+
+# Rebuild the command line that was typed, quoted so that a shell reads the same words.
+
+if TYPE_CHECKING:
+    from typer import Context
+    from typer.core import TyperArgument, TyperOption
+
+    Parameter = TyperArgument | TyperOption
+
+FROM_COMMAND_LINE = "COMMANDLINE"
+
+
+def rebuild_command_line(context: Context, *add: str, verb: str = "", without: Collection[str] = ()) -> Advice:
+    """Return the typed command followed by `add`. `verb` replaces the command, `without` names parameters to drop."""
+    command = verb.split() or context.command_path.split()[1:]
+    parameters = cast("list[Parameter]", context.command.get_params(context))
+    given_parameters = [
+        each
+        for each in parameters
+        if each.expose_value and is_given(context, each.name or "") and each.name not in without
+    ]
+    given_arguments = [each for each in given_parameters if each.param_type_name == "argument"]
+    arguments = [word for each in given_arguments if not is_trailing(each) for word in list_values(context, each)]
+    trailing = [word for each in given_arguments if is_trailing(each) for word in ("--", *list_values(context, each))]
+    options = [
+        word for each in given_parameters if each.param_type_name == "option" for word in format_option(context, each)
+    ]
+    return Advice(shlex.join((PROGRAM, *command)), (*arguments, *options, *add, *trailing))
+
+
+def is_trailing(argument: Parameter) -> bool:
+    """Tell whether an argument is another program's command line, which follows `--`."""
+    return (argument.metavar or "").startswith("-- ")
+
+
+def is_given(context: Context, name: str) -> bool:
+    source = context.get_parameter_source(name)
+    return source is not None and source.name == FROM_COMMAND_LINE
+
+
+def format_option(context: Context, parameter: Parameter) -> Iterator[str]:
+    """Yield the option's long name once for each value; a switch has no value."""
+    name = max(parameter.opts, key=len)
+    if getattr(parameter, "is_flag", False):
+        yield name if context.params[parameter.name or ""] else max(parameter.secondary_opts, key=len)
+        return
+    for value in list_values(context, parameter):
+        yield from (name, value)
+
+
+def list_values(context: Context, parameter: Parameter) -> tuple[str, ...]:
+    value: Any = context.params[parameter.name or ""]
+    values = value if isinstance(value, list | tuple) else (value,)
+    return tuple(str(item) for item in values)

@@ -3,23 +3,24 @@
 import asyncio
 import time
 from collections.abc import Callable, Coroutine, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import advise, decode_advice
-from quorate.errors import Detached, Held, StillRunning
+from quorate.common.advice import Advice, advise, decode_advice
+from quorate.common.errors import Detached, Held, QuorateError, StillRunning
 from worker.cli.common.context import CliContext
-from worker.cli.common.diagnosed_advice import replace_inspection
-from worker.cli.common.output import can_redraw, print_json, print_text, print_warning
-from worker.cli.common.status_line import STATUS_LINE
-from worker.cli.views.facts import wrap_beside
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.long_steps import LongSteps
+from worker.cli.common.output import STATUS_LINE, can_redraw, print_json, print_text, print_warning
 from worker.cli.views.open_operation import format_notes, format_progress_lines, format_slow_steps
-from worker.cli.views.phase_lines import format_running_line
+from worker.cli.views.progress import (
+    LongSteps,
+    OperationView,
+    format_running_line,
+    format_step_line,
+    render_step_tree,
+)
 from worker.cli.views.results import get_next_repair, render_result
-from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
-from worker.cli.views.terminal import format_error_lines, format_next, prepare_for_terminal
+from worker.cli.views.terminal import ViewStyle, format_error_lines, format_next, prepare_for_terminal, wrap_beside
 from worker.service.json.open_operation import build_step_answers
 from worker.service.json.results import result_json
 from worker.service.operations.open_operation import list_slow_steps
@@ -31,9 +32,10 @@ if TYPE_CHECKING:
     from rich.live import Live
 
     from quorate.engine.operation import OperationProgress
-    from quorate.runbook import RunbookResult
+    from quorate.runbooks.row import RunbookResult
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationStatus
+
 
 HOUR = "1h"
 DETACH_HINT = "Ctrl-C ends only this display."
@@ -232,3 +234,20 @@ def print_result(result: RunbookResult, cli: CliContext) -> int:
         elif data.get("next"):
             print_text(format_next(data["next"]))
     return get_result_exit_code(result)
+
+
+# After an operation or its refusal, run the diagnosis for the person, so that `next:` is the command that mends.
+
+
+def replace_inspection(cli: CliContext, advice: Advice) -> Advice:
+    """Replace `quorate inspect CLUSTER` by the command that the diagnosis advises. Other advice stays."""
+    if advice.command != advise("inspect").command or len(advice.arguments) != 1:
+        return advice
+    from worker.service.diagnosis.overview import advise_repair
+    from worker.service.doctor.diagnosis import diagnose_clusters
+
+    with suppress(QuorateError):
+        diagnosed = advise_repair(asyncio.run(diagnose_clusters(cli.build_wiring(), advice.arguments)))
+        if diagnosed and diagnosed.format_command() != cli.rebuild_command().format_command():
+            return diagnosed
+    return advice

@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING, Self
 
 from quorate.engine.operation import OperationProgress, StepRecord
 from worker.cli.common.context import CliContext
-from worker.cli.common.output import can_redraw, get_colours, print_text, print_warning
-from worker.cli.common.status_line import STATUS_LINE
-from worker.cli.views.format import TextColours
-from worker.cli.views.long_steps import LongSteps
-from worker.cli.views.phase_lines import format_running_line
-from worker.cli.views.step_tree import OperationView, format_step_line, render_step_tree
-from worker.cli.views.terminal import prepare_for_terminal
+from worker.cli.common.output import STATUS_LINE, can_redraw, get_colours, print_text, print_warning
+from worker.cli.views.progress import (
+    LongSteps,
+    OperationView,
+    format_running_line,
+    format_step_line,
+    render_step_tree,
+)
+from worker.cli.views.terminal import TextColours, prepare_for_terminal
 from worker.service.operations.open_operation import parse_byte_count
 from worker.service.text.steps import ByteRates, PlaceActivity
 

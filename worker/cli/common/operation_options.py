@@ -8,19 +8,49 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from quorate.errors import BadInput
-from worker.cli.common import completion
-from worker.cli.common.command_line import is_given
-from worker.cli.common.context import CliContext
-from worker.cli.common.dry_run import DryRunOption
+from quorate.common.advice import NO_ADVICE, Advice
+from quorate.common.errors import BadInput
+from worker.cli.common import options
+from worker.cli.common.context import CliContext, is_given
 from worker.cli.common.follow import HOUR
-from worker.cli.common.moment_options import AtOption, RevisionOption, read_moment_choice
-from worker.cli.common.options import ActorOption, OutputOption, WaitTimeoutOption
+from worker.cli.common.options import (
+    ActorOption,
+    AtOption,
+    OutputOption,
+    RevisionOption,
+    WaitTimeoutOption,
+    read_moment_choice,
+)
 from worker.cli.common.output import OutputForm
+from worker.cli.views.terminal import format_next
+from worker.service.answer import Answer
 from worker.service.requester import Requester
 
 if TYPE_CHECKING:
     from quorate.engine.options import RestoreOptions
+
+
+# `--dry-run`: every command that shows a plan can end after it, without a change and without a question.
+
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Show the plan and stop. Nothing is changed, and no question is asked.")
+]
+
+
+def advise_real_command(cli: CliContext, *add: str, without: Collection[str] = ()) -> Advice:
+    """Return the typed command without `--dry-run`."""
+    return cli.rebuild_command(*add, without=("dry_run", "output", *without))
+
+
+def end_dry_run(cli: CliContext, answer: Answer, plan: Answer | dict[str, Any], *, advice: Advice = NO_ADVICE) -> int:
+    """End a dry run whose plan no gate refuses. For people, the command has printed the plan already."""
+    next_line = cli.format_advice(advice or advise_real_command(cli))
+    answer.update(outcome="planned", plan=plan, next=next_line, error=None)
+    cli.print_answer(answer, lambda: f"\nThis was a dry run: nothing was changed.\n{format_next(next_line)}")
+    return 0
+
+
+# The options of commands that change nodes, and the decorators that give them to a command.
 
 Command = Callable[..., int]
 BREAK_GLASS_PARAMETERS = ("break_glass", "incident")
@@ -67,7 +97,7 @@ SnapshotOption = Annotated[
         "--snapshot",
         metavar="ID",
         help="Use this backup. Give an id from `quorate snapshots ls`, or `latest`.",
-        autocompletion=completion.complete_snapshots,
+        autocompletion=options.complete_snapshots,
     ),
 ]
 SnapshotOrFileOption = Annotated[
@@ -78,7 +108,7 @@ SnapshotOrFileOption = Annotated[
         help="Use this backup or file. Give an id from `quorate snapshots ls`, `latest`, a snapshot file of this "
         "machine, or MEMBER:/PATH. If you name no source, backup.default_source of the inventory decides.",
         show_default=False,
-        autocompletion=completion.complete_snapshots,
+        autocompletion=options.complete_snapshots,
     ),
 ]
 FromMemberOption = Annotated[
@@ -87,7 +117,7 @@ FromMemberOption = Annotated[
         "--from-member",
         metavar="NAME",
         help="Restore the present data of this member instead of a backup. This usually loses the fewest writes.",
-        autocompletion=completion.complete_members,
+        autocompletion=options.complete_members,
     ),
 ]
 FromKeptOption = Annotated[
@@ -96,7 +126,7 @@ FromKeptOption = Annotated[
         "--from-kept",
         metavar="OP",
         help="Return to the data from before this finished operation. Writes since then are lost.",
-        autocompletion=completion.complete_operations,
+        autocompletion=options.complete_operations,
     ),
 ]
 PoweredOffOption = Annotated[
@@ -135,7 +165,7 @@ ReplacedMemberArgument = Annotated[
         metavar="[MEMBER]",
         help="This is the member to replace. Leave it out if you use --odd-one-out.",
         show_default=False,
-        autocompletion=completion.complete_members,
+        autocompletion=options.complete_members,
     ),
 ]
 OddOneOutOption = Annotated[
@@ -148,7 +178,7 @@ RemoveOption = Annotated[
         "--remove",
         metavar="MEMBER",
         help="Remove this member from the cluster. Repeat the option for each member.",
-        autocompletion=completion.complete_members,
+        autocompletion=options.complete_members,
     ),
 ]
 AuthorityCertOption = Annotated[
@@ -237,7 +267,7 @@ class RestoreFlags:
 
     def read_options(self, cli: CliContext, cluster: str) -> RestoreOptions:
         from quorate.engine.options import RestoreOptions
-        from worker.service.backups.file_names import resolve_snapshot_option
+        from worker.service.backup.file_names import resolve_snapshot_option
         from worker.service.operations.requests import choose_default_moment
 
         assert cli.settings, "the inventory is read before the options"

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_warning
 from worker.cli.views.terminal import format_next

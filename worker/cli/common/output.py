@@ -4,12 +4,13 @@ import io
 import json
 import os
 import sys
+import threading
+from contextlib import suppress
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from worker.cli.common.status_line import STATUS_LINE
-from worker.cli.views.format import TextColours
-from worker.cli.views.terminal import prepare_for_terminal
+from worker.cli.views.terminal import TextColours, measure_text, prepare_for_terminal
 
 
 class OutputForm(StrEnum):
@@ -52,3 +53,39 @@ def print_document(text: str) -> None:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(encoding="utf-8")
     print(text, end="", flush=True)
+
+
+# The last rows of a terminal, which change in place while other lines are printed above them.
+
+ROW_UP, ERASE_ROW = "\x1b[A", "\r\x1b[K"
+
+
+@dataclass(slots=True)
+class StatusLine:
+    """Whoever prints holds `lock`, and erases these rows first. Any thread may draw them again."""
+
+    rows: int = 0  # that are on the screen
+    lock: threading.RLock = field(default_factory=threading.RLock)
+
+    @property
+    def columns(self) -> int:
+        """The room in a row. The last column stays empty, because some terminals begin a new row after it."""
+        import shutil  # it would delay every command
+
+        return max(1, shutil.get_terminal_size().columns - 1)
+
+    def draw(self, *lines: str) -> None:
+        """Replace the shown rows. A line that is wider than the terminal is left out."""
+        fitting = [line for line in lines if line and measure_text(line) <= self.columns]
+        with self.lock, suppress(OSError):  # the work continues without its terminal
+            erasure = ROW_UP.join([ERASE_ROW] * self.rows)
+            self.rows = len(fitting)
+            sys.stdout.write(erasure + prepare_for_terminal("\n".join(fitting)))
+            sys.stdout.flush()
+
+    def erase(self) -> None:
+        if self.rows:
+            self.draw()
+
+
+STATUS_LINE = StatusLine()  # a process has one terminal

@@ -10,27 +10,30 @@ from typing import TYPE_CHECKING, Any
 
 import typer
 
-from quorate.advice import advise
+from quorate.common.actor_names import NAME_PLACEHOLDER
+from quorate.common.advice import advise
 from quorate.engine.approval import check_requester_name
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import NO_OPTIONS, Options
 from quorate.engine.plan import Plan
-from quorate.runbook import RunbookResult
-from quorate.runbook_table import get_runbook
-from quorate.text.actor_names import NAME_PLACEHOLDER
-from worker.cli.common.confirmation import ask_for_name, check_confirmation
+from quorate.runbooks.row import RunbookResult
+from quorate.runbooks.table import get_runbook
 from worker.cli.common.context import CliContext, get_cli_context
-from worker.cli.common.diagnosed_advice import replace_inspection
-from worker.cli.common.dry_run import advise_real_command, end_dry_run
-from worker.cli.common.follow import OperationFollower, print_result
-from worker.cli.common.operation_options import SOURCE_PARAMETERS, SharedOptions, is_source_named
-from worker.cli.common.other_users import ask_about_other_users
+from worker.cli.common.follow import OperationFollower, print_result, replace_inspection
+from worker.cli.common.operation_options import (
+    SOURCE_PARAMETERS,
+    SharedOptions,
+    advise_real_command,
+    end_dry_run,
+    is_source_named,
+)
 from worker.cli.common.output import print_json, print_text, print_warning
+from worker.cli.common.questions import ask_about_other_users, ask_for_name, check_confirmation
 from worker.cli.common.sudo_consent import plan_with_consent
 from worker.cli.views.plan import render_plan
 from worker.cli.views.terminal import format_next
 from worker.inventory_file import Settings
-from worker.runtime.daemon_service import may_start_daemon
+from worker.runtime.daemon_status import may_start_daemon
 from worker.service.answer import ErrorAnswer
 from worker.service.daemon.start import ensure_daemon
 from worker.service.exit_codes import REFUSED_EXIT

@@ -4,14 +4,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from quorate.advice import Advice
+from quorate.common.advice import Advice
+from quorate.common.errors import SudoLogged
 from quorate.engine.operation import OperationRequest, consent_to_sudo_log
-from quorate.errors import SudoLogged
-from worker.cli.common.confirmation import ask_for_name
 from worker.cli.common.context import CliContext
-from worker.cli.common.dry_run import advise_real_command
-from worker.cli.common.operation_options import SharedOptions
+from worker.cli.common.operation_options import SharedOptions, advise_real_command
 from worker.cli.common.output import print_warning
+from worker.cli.common.questions import ask_for_name
 
 CONSENT_NOTICE = (
     "This plan needs keys or data from there. If you confirm, sudo's log gets them on every node where it is on, "

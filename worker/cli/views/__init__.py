@@ -1,1 +1,1 @@
-"""Turn values into text for people, with one file for each screen."""
+"""Turn values into text for people, with one file for each screen or subject."""

@@ -1,7 +1,6 @@
 """Render the audit trail of an operation, and the result of its verification."""
 
-from worker.cli.views.format import TextColours
-from worker.cli.views.tables import format_table
+from worker.cli.views.terminal import TextColours, format_table
 from worker.service.records.audit_trail import TrailVerification, parse_audit_records
 from worker.service.text.audit import AUDIT_HEADINGS, build_audit_rows, describe_intact_trail
 from worker.state.operation_record import OperationRecord

@@ -5,20 +5,18 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice, advise
-from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds, format_size
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import join_lines
+from quorate.common.advice import Advice, advise
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.quantities import format_seconds, format_size
+from worker.cli.views.terminal import ViewStyle, format_table, join_lines
 
 if TYPE_CHECKING:
     from quorate.backup.catalogue import Manifest
     from quorate.backup.marks import MarkState
     from quorate.continuous.changes import Moment
     from quorate.restore.by_hand import RestoreByHand
-    from worker.service.backups.listing import BackupList, ClusterBackups
-    from worker.service.backups.prune import PrunePreview
+    from worker.service.backup.listing import BackupList, ClusterBackups
+    from worker.service.backup.retention import PrunePreview
 
 REMOVING_NOTICE = "removing the backup from the sandbox; if this is interrupted, the sandbox does it by itself"
 STRAY_REASON = "no snapshot: left by a dead attempt or an interrupted removal; can be removed"
@@ -93,7 +91,7 @@ def format_proof(manifest: Manifest, marks: MarkState, now: datetime) -> str:
 def render_sound_snapshot(manifest: Manifest, moment: Moment | None = None) -> str:
     size = format_size(manifest.size_bytes)
     if moment:
-        from quorate.continuous.moment_text import describe_moment
+        from quorate.continuous.log_moments import describe_moment
 
         return (
             f"The moment is {describe_moment(moment)}.\n"

@@ -2,9 +2,8 @@
 
 from typing import TYPE_CHECKING
 
-from quorate.text.control_characters import show_on_one_line
-from worker.runtime.daemon_status import DaemonState
-from worker.runtime.first_backup_status import CHECKING, NOT_STARTED, RUNNING, FirstBackup
+from quorate.common.control_characters import show_on_one_line
+from worker.runtime.daemon_status import CHECKING, NOT_STARTED, RUNNING, DaemonState, FirstBackup
 
 if TYPE_CHECKING:
     from worker.runtime.inventory_status import InventoryStatus

@@ -1,16 +1,16 @@
 """Render the checks of `quorate doctor` for people."""
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import filterfalse
 from pathlib import Path
+from xml.etree import ElementTree as ET
 
-from quorate.advice import Advice
+from quorate.common.advice import Advice, AdviceFormat
+from quorate.common.control_characters import show_on_one_line
 from quorate.inventory.fields import join_some
-from quorate.text.control_characters import show_on_one_line
 from worker.cli.views.findings import format_page_hint
-from worker.cli.views.format import ViewStyle, wrap_text
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import format_next
+from worker.cli.views.terminal import ViewStyle, format_next, format_table, wrap_text
 from worker.inventory_file import Settings
 from worker.service.doctor.check import DoctorCheck, InventoryLine
 
@@ -114,3 +114,41 @@ def format_inventory_lines(lines: Iterable[InventoryLine]) -> Iterator[str]:
     for under in dict.fromkeys(each.under for each in unique):
         yield f"  under {under}:"
         yield from (f"    {each.line}" for each in unique if each.under == under)
+
+
+# Write the results of `doctor` as JUnit XML, one test case for each check, for CI servers.
+
+# Characters that XML 1.0 forbids, even escaped.
+FORBIDDEN = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+
+
+def render_junit(checks: Sequence[DoctorCheck], format_advice: AdviceFormat) -> str:
+    """Render each failed check as a failure: the evidence is its message, the remedy its text."""
+    failed = sum(not each.ok for each in checks)
+    counts = {"name": "quorate doctor", "tests": str(len(checks)), "failures": str(failed)}
+    root = ET.Element("testsuites", counts)
+    suite = ET.SubElement(root, "testsuite", {**counts, "errors": "0", "skipped": "0"})
+    for check in checks:
+        case = ET.SubElement(
+            suite, "testcase", {"classname": f"doctor.{check.id}", "name": replace_forbidden(check.subject)}
+        )
+        if check.ok:
+            ET.SubElement(case, "system-out").text = replace_forbidden(describe_passed_check(check, format_advice))
+            continue
+        kind = "unreachable" if check.is_unreachable else check.id
+        failure = ET.SubElement(case, "failure", {"type": kind, "message": replace_forbidden(check.evidence)})
+        failure.text = replace_forbidden(format_next(format_advice(check.advice))) if check.advice else ""
+    ET.indent(root)
+    return '<?xml version="1.0" encoding="utf-8"?>\n' + ET.tostring(root, encoding="unicode")
+
+
+def describe_passed_check(check: DoctorCheck, format_advice: AdviceFormat) -> str:
+    """Return the evidence. A warning passes too, and has its remedy."""
+    if not check.is_warning:
+        return check.evidence
+    next_lines = [format_next(format_advice(check.advice))] if check.advice else []
+    return "\n".join([f"WARN: {check.evidence}", *format_inventory_lines(check.additions), *next_lines])
+
+
+def replace_forbidden(text: str) -> str:
+    return FORBIDDEN.sub("\ufffd", text)

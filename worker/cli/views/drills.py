@@ -4,17 +4,15 @@ import math
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from quorate.advice import advise
-from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds
-from worker.cli.views.format import TextColours, ViewStyle
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import format_next
+from quorate.common.advice import advise
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.quantities import format_seconds
+from worker.cli.views.terminal import TextColours, ViewStyle, format_next, format_table
 
 if TYPE_CHECKING:
     from quorate.drill.coverage import DrillCoverage
-    from quorate.runbooks.drill import DrillRequest
-    from quorate.scenario.fields import Scenario, Stage
+    from quorate.drill.runbook import DrillRequest
+    from quorate.drill.scenario import Scenario, Stage
 
 FAULT_SENTENCES = {
     "stop": "The drill stops etcd on {at}.",
@@ -50,7 +48,7 @@ def describe_allowed_gap(name: str, gap_s: float) -> str:
 
 
 def describe_drill_scans(scenario: Scenario) -> tuple[str, ...]:
-    from quorate.engine.member_scans import COMPARE_MEMBERS, LIST_KEYS, describe_purposes
+    from quorate.engine.gates import COMPARE_MEMBERS, LIST_KEYS, describe_purposes
 
     runs = [stage.abilities for stage in scenario.stages]
     compares = "same-data" in scenario.steady or any(each.rebuilds_members for each in runs)

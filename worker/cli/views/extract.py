@@ -4,11 +4,11 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 
-from quorate.continuous.moment_text import describe_moment
-from quorate.kubernetes.namespace_contents import ObjectRemark
-from quorate.runbooks.extract import SECRETS_FILE, VOLUMES_FOLDER
+from quorate.continuous.log_moments import describe_moment
+from quorate.kubernetes.skipped_objects import ObjectRemark
+from quorate.undelete.extract import SECRETS_FILE, VOLUMES_FOLDER
 from worker.cli.views.terminal import format_next
-from worker.service.backups.extract import Extraction, ExtractResult, format_remarks
+from worker.service.backup.extract import Extraction, ExtractResult, format_remarks
 
 NAMED_FINISHED_MAX = 10
 

@@ -1,11 +1,9 @@
 """The pinned and the shown SSH host keys as text."""
 
 from activities.cluster.host_key_trust import HostKeyComparison, PinnedHostKeys
-from quorate.advice import AdviceFormat, advise
+from quorate.common.advice import AdviceFormat, advise
 from quorate.remote.command import Node
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import format_next
+from worker.cli.views.terminal import ViewStyle, format_next, format_table
 from worker.service.host_keys import advise_trust, format_node_name
 
 

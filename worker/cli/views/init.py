@@ -4,18 +4,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from quorate.backup.store_costs import describe_month_costs
-from quorate.discovery.backup_settings import RETENTION_TEXT, Protection
-from quorate.ssh_signatures import format_fingerprint
-from quorate.text.times import format_utc_minute
-from worker.cli.views.format import ViewStyle
+from quorate.cluster.discovery.backup_settings import RETENTION_TEXT, Protection
+from quorate.common.ssh_signatures import format_fingerprint
+from quorate.common.times import format_utc_minute
 from worker.cli.views.status import render_overview
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import join_lines
+from worker.cli.views.terminal import ViewStyle, format_table, join_lines
+from worker.service.diagnosis.overview import Overview
 from worker.service.doctor.diagnosis import has_outage
-from worker.service.health.overview import Overview
-from worker.service.setup.ca_keys import describe_ca_keys
 from worker.service.setup.discovery import InitOptions, InitResult
 from worker.service.setup.findings import advise_after_init, list_findings, list_notes, list_setup_findings
+from worker.service.setup.keys import describe_ca_keys
 from worker.service.setup.protection import ProtectionPlan
 
 CONSOLE_TEXT = "on, only for this machine; `quorate console` opens it while the daemon runs"

@@ -1,13 +1,20 @@
-"""The recipients of a cluster's backups, and the instructions for a new key, as text."""
+"""The keys of backups and the offline kit as text."""
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.advice import AdviceFormat
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import format_next
+from quorate.common.advice import AdviceFormat
+from quorate.common.quantities import format_size
+from quorate.common.times import format_utc_minute
+from worker.cli.views.terminal import format_next, format_table
 
 if TYPE_CHECKING:
+    from quorate.backup.recovery_kit import Kit
     from worker.service.keys import KeyList, NewKey
+    from worker.service.kit import ExportedKit
+
+
+# The recipients of a cluster's backups, and the instructions for a new key, as text.
 
 NOT_ENCRYPTED = (
     "backups are not encrypted (backup.recipients is empty): everyone who can read the store can read every Secret"
@@ -53,3 +60,22 @@ def render_new_key(key: NewKey, format_advice: AdviceFormat, *, is_replacement: 
             f"3. {keep_note if count else 'no backup needs the old keys'}",
         ]
     )
+
+
+# The results of `quorate kit export` and `check` as text.
+
+
+def render_kit_export(file: Path, export: ExportedKit, *, needs_temporal: bool) -> str:
+    """`needs_temporal` is true if the daemon runs a Temporal server of its own."""
+    kit = export.kit
+    size = format_size(sum(each.size_bytes for each in kit.contents.values()))
+    lines = [f"{file}: {len(kit.contents)} files, {size}, for {kit.python}", "not in the kit, but also needed:"]
+    lines += [f"  {secret}  ({source})" for source, secret in kit.bring.items()]
+    if needs_temporal:
+        lines.append("  the program `temporal` in PATH  (for the daemon, which a restore needs)")
+    return "\n".join([*lines, *(f"finding: {each}" for each in export.findings)])
+
+
+def render_kit_check(file: Path, kit: Kit, findings: list[str]) -> str:
+    heading = f"{file} is complete: {len(kit.contents)} files, made {format_utc_minute(kit.made_at)}"
+    return "\n".join([heading, *(f"finding: {each}" for each in findings)])

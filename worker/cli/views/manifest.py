@@ -6,12 +6,11 @@ from datetime import UTC, datetime
 from quorate.backup.bundle import group_paths_by_node
 from quorate.backup.catalogue import LiveKeyCounts, Manifest
 from quorate.backup.marks import MarkState
-from quorate.backup.untrusted_backups import UntrustedBackup
-from quorate.kubernetes.storage_names import REGISTRY_PREFIX, name_resource, rank_kind
-from quorate.text.released_strings import mark_unproved
+from quorate.backup.signatures import UntrustedBackup
+from quorate.common.released_strings import mark_unproved
+from quorate.kubernetes.kinds import REGISTRY_PREFIX, name_resource, rank_kind
 from worker.cli.views.backups import format_proof
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import join_lines
+from worker.cli.views.terminal import format_table, join_lines
 
 NO_DIRECTORY = "in no directory"
 

@@ -3,12 +3,11 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from quorate.advice import AdviceFormat
-from quorate.text.actor_names import NOT_VERIFIED
-from quorate.text.control_characters import show_on_one_line
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.phase_lines import format_ended_lines
-from worker.cli.views.terminal import join_lines
+from quorate.common.actor_names import NOT_VERIFIED
+from quorate.common.advice import AdviceFormat
+from quorate.common.control_characters import show_on_one_line
+from worker.cli.views.progress import format_ended_lines
+from worker.cli.views.terminal import ViewStyle, join_lines
 from worker.service.operations.open_operation import (
     advise_approval,
     advise_hold_choices,

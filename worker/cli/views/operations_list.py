@@ -4,11 +4,11 @@ import time
 from collections.abc import Iterator
 from datetime import datetime
 
-from quorate.advice import AdviceFormat
-from quorate.text.quantities import format_seconds
-from quorate.text.released_strings import mark_unproved
+from quorate.common.advice import AdviceFormat
+from quorate.common.quantities import format_seconds
+from quorate.common.released_strings import mark_unproved
 from worker.cli.views.open_operation import format_waiting
-from worker.cli.views.tables import format_table
+from worker.cli.views.terminal import format_table
 from worker.service.json.operations import OperationRow, build_operation_rows
 from worker.service.operations.open_operation import APPROVAL, CHOICE
 from worker.service.operations.operations_list import OperationList

@@ -4,10 +4,9 @@ import re
 from functools import partial
 from textwrap import fill
 
-from quorate.advice import advise
-from worker.cli.views.facts import wrap_beside
-from worker.service.page_files import HEADING, make_anchor
-from worker.service.page_index import PageIndex, PagePart
+from quorate.common.advice import advise
+from worker.cli.views.terminal import wrap_beside
+from worker.service.pages import HEADING, PageIndex, PagePart, make_anchor
 
 LIST_COLUMNS = 80
 CODE_BLOCK = re.compile(r"(^ *```.*?^ *```$)", re.MULTILINE | re.DOTALL)

@@ -6,18 +6,16 @@ from dataclasses import replace
 from textwrap import indent
 from typing import Any
 
-from quorate.advice import advise
+from quorate.common.advice import advise
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.errors import QuorateError
+from quorate.common.quantities import format_seconds
+from quorate.common.released_strings import reword_step_title
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import Plan
-from quorate.errors import QuorateError
-from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds
-from quorate.text.released_strings import reword_step_title
-from worker.cli.views.format import ViewStyle
 from worker.cli.views.plan import render_plan
 from worker.cli.views.results import format_facts, render_result, render_result_details
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import format_error_lines, join_lines, mark_further_lines
+from worker.cli.views.terminal import ViewStyle, format_error_lines, format_table, join_lines, mark_further_lines
 from worker.service.records.record_lookup import compute_plan_digest, describe_damage
 from worker.service.records.results import advise_after_failure, is_done_by_command, read_recorded_result
 from worker.service.text.results import list_outcome_fields

@@ -2,13 +2,12 @@
 
 from pathlib import Path
 
+from quorate.common.ssh_signatures import format_fingerprint
 from quorate.report.document import Report
 from quorate.report.seal import SealedReport
 from quorate.report.time_format import format_elapsed, format_interval, format_time
 from quorate.report.trends import OperationTrend
-from quorate.ssh_signatures import format_fingerprint
-from worker.cli.views.format import TextColours
-from worker.cli.views.tables import format_table
+from worker.cli.views.terminal import TextColours, format_table
 from worker.service.records.reports import ClusterTrends
 
 ROWS_SHOWN = 20  # for people; scripts get all rows

@@ -7,13 +7,10 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import NO_ADVICE, Advice, advise, decode_advice
-from quorate.runbook_table import get_result_runbook
-from quorate.text.quantities import format_seconds
-from worker.cli.views.facts import format_fact, measure_labels, wrap_beside
-from worker.cli.views.format import ViewStyle
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import join_lines
+from quorate.common.advice import NO_ADVICE, Advice, advise, decode_advice
+from quorate.common.quantities import format_seconds
+from quorate.runbooks.table import get_result_runbook
+from worker.cli.views.terminal import ViewStyle, format_fact, format_table, join_lines, measure_labels, wrap_beside
 from worker.service.records.results import is_operation_result, is_restore
 from worker.service.text.results import (
     Fact,
@@ -28,13 +25,13 @@ from worker.service.text.results import (
 )
 
 if TYPE_CHECKING:
+    from quorate.backup_runbooks.backup import BackupResult
+    from quorate.backup_runbooks.prune import PruneResult
+    from quorate.backup_runbooks.verify import VerifyResult
+    from quorate.drill.prove import ProveResult
+    from quorate.drill.runbook import DrillResult
     from quorate.engine.operation import OperationResult
-    from quorate.runbook import RunbookResult
-    from quorate.runbooks.backup import BackupResult
-    from quorate.runbooks.drill import DrillResult
-    from quorate.runbooks.prove import ProveResult
-    from quorate.runbooks.prune import PruneResult
-    from quorate.runbooks.verify import VerifyResult
+    from quorate.runbooks.row import RunbookResult
 
 DETAIL_LABELS = frozenset({"sha256", "content", "key files"})  # of a backup and a proof
 SUBJECT_WIDTH_MAX = 28  # one long name of a kind does not push all other lines to the right

@@ -2,11 +2,9 @@
 
 from collections.abc import Sequence
 
-from quorate.advice import AdviceFormat
-from quorate.text.control_characters import show_on_one_line
-from worker.cli.views.format import TextColours, ViewStyle
-from worker.cli.views.tables import format_table
-from worker.cli.views.terminal import format_next
+from quorate.common.advice import AdviceFormat
+from quorate.common.control_characters import show_on_one_line
+from worker.cli.views.terminal import TextColours, ViewStyle, format_next, format_table
 from worker.service.json.schedules import RunAnswer, TriggeredRunAnswer, format_optional_time
 from worker.service.schedules.schedule_actions import ScheduleEntry
 

@@ -8,21 +8,24 @@ from datetime import UTC
 
 from starlette.responses import Response
 
-from quorate.advice import advise
-from quorate.errors import Busy, NoAnswer, Refusal, Unreachable
-from quorate.runbook_table import get_lock
-from quorate.text.times import parse_past_time
-from worker.console.charts.time_axis import TimeAxis
-from worker.console.charts.timeline import PERIODS_S, build_timeline, fit_period
-from worker.console.lists import read_choice, read_number, select_page
-from worker.console.plan_links import link_plan
+from quorate.common.advice import advise
+from quorate.common.errors import Busy, NoAnswer, Refusal, Unreachable
+from quorate.common.times import parse_past_time
+from quorate.runbooks.table import get_lock
+from worker.console.charts import PERIODS_S, TimeAxis, build_timeline, fit_period
 from worker.console.request import ConsoleRequest
-from worker.console.routes import Action, Page
+from worker.console.routes import Action, Page, link_plan, read_choice, read_number, select_page
 from worker.service.answer import Answer
-from worker.service.backups.requests import prepare_backup, prepare_proof
-from worker.service.backups.restore_point import RestorePoint, choose_named_backup
-from worker.service.backups.timeline import BACKUP_FILTERS, ListedBurst, LogCoverage, StoredBackups
-from worker.service.backups.timeline_reader import TimelineReader
+from worker.service.backup.requests import prepare_backup, prepare_proof
+from worker.service.backup.timeline import (
+    BACKUP_FILTERS,
+    ListedBurst,
+    LogCoverage,
+    RestorePoint,
+    StoredBackups,
+    choose_named_backup,
+)
+from worker.service.backup.timeline_reader import TimelineReader
 from worker.service.json.backups import build_backup_list_answer
 from worker.service.server_query import ignore
 

@@ -5,25 +5,24 @@ from collections.abc import Sequence
 
 from starlette.responses import Response
 
-from quorate.advice import Advice
 from quorate.backup.catalogue import Manifest
+from quorate.common.advice import Advice
 from quorate.diagnosis.advisor import list_causes
 from quorate.diagnosis.finding import Finding
+from quorate.drill.runbook import DataLoss
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.monitoring.metrics import RunOutcome
 from quorate.report.input import get_operation_title
 from quorate.report.objectives import is_objective_met
-from quorate.runbook_table import ROUTINE_KINDS, get_abilities
-from quorate.runbooks.drill import DataLoss
+from quorate.runbooks.table import ROUTINE_KINDS, get_abilities
 from worker.console.operation_view import get_outcome_tone
 from worker.console.pages.backups import find_backup_refusal
-from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
-from worker.console.routes import Page
+from worker.console.routes import Page, link_plan
 from worker.service.answer import Answer
-from worker.service.health.cluster_health import ClusterHealth
-from worker.service.health.cluster_summary import ClusterSummary, NewestBackup
-from worker.service.json.health import read_recent_inspection
+from worker.service.diagnosis.cluster_health import ClusterHealth
+from worker.service.diagnosis.cluster_summary import ClusterSummary, NewestBackup
+from worker.service.json.overview import read_recent_inspection
 from worker.service.text import health as health_text
 from worker.service.text.remedies import describe_remedy
 

@@ -5,12 +5,11 @@ from functools import cache
 
 from starlette.responses import Response
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from quorate.drill.coverage import DrillCoverage
-from quorate.runbook import DrillVerdict
-from worker.console.lists import read_choice, select_page
+from quorate.runbooks.row import DrillVerdict
 from worker.console.request import ConsoleRequest
-from worker.console.routes import Page
+from worker.console.routes import Page, read_choice, select_page
 from worker.service.answer import Answer
 from worker.service.console.record_selection import require_records
 from worker.service.json.drills import DueDrills, build_drill_list, build_last_drills

@@ -7,16 +7,15 @@ from functools import lru_cache
 from markupsafe import Markup
 from starlette.responses import Response
 
-from quorate.text.control_characters import show_invisible
-from worker.console.lists import select_page
+from quorate.common.control_characters import show_invisible
 from worker.console.operation_view import format_operation_title
 from worker.console.rendering import render_live_duration
 from worker.console.request import ConsoleRequest
-from worker.console.routes import Page
+from worker.console.routes import Page, select_page
 from worker.service.answer import Answer
-from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary
-from worker.service.health.fleet import Fleet, FleetFilter, parse_fleet_filter
-from worker.service.health.overview import build_fleet_overview
+from worker.service.diagnosis.cluster_summary import UNKNOWN, ClusterSummary
+from worker.service.diagnosis.fleet import Fleet, FleetFilter, parse_fleet_filter
+from worker.service.diagnosis.overview import build_fleet_overview
 from worker.service.json.overview import build_status_answer
 
 CLUSTERS_SHOWN = 100

@@ -5,18 +5,31 @@ from dataclasses import dataclass
 
 from starlette.responses import Response
 
-from quorate.advice import NO_ADVICE, Advice
-from quorate.errors import BadInput, NoAnswer, QuorateError
-from quorate.text.control_characters import show_on_one_line
+from quorate.common.advice import NO_ADVICE, Advice
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.errors import BadInput, NoAnswer, QuorateError
 from worker.console.errors import classify_error
-from worker.console.operation_view import PlanView, build_plan_view, format_operation_title
+from worker.console.operation_view import (
+    PhaseRow,
+    PlanView,
+    StepRow,
+    build_plan_view,
+    build_recorded_progress,
+    format_operation_title,
+    list_phase_rows,
+    list_step_rows,
+)
 from worker.console.pages.backups import read_chosen_burst
-from worker.console.plan_links import link_plan
 from worker.console.request import ConsoleRequest
-from worker.console.routes import Page
-from worker.console.step_rows import PhaseRow, StepRow, build_recorded_progress, list_phase_rows, list_step_rows
-from worker.service.console.plan_commands import GATE_FLAGS, PlanCommand, find_plan_command, parse_plan_command
-from worker.service.console.plan_preview import PlanPreview, preview_plan
+from worker.console.routes import Page, link_plan
+from worker.service.console.plan_preview import (
+    GATE_FLAGS,
+    PlanCommand,
+    PlanPreview,
+    find_plan_command,
+    parse_plan_command,
+    preview_plan,
+)
 from worker.service.operations.plans import choose_next_command
 from worker.service.operations.sandbox_advice import ON_MEMBER, needs_member
 

@@ -8,13 +8,12 @@ from typing import Any
 
 from starlette.responses import Response
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.report.objectives import JUDGEMENT_SIGNS, judge_outcome
-from quorate.runbook_table import FREQUENT_KINDS
-from worker.console.charts.recovery_plot import RecoveryPlot, build_recovery_plot
-from worker.console.lists import read_choice, read_number, select_page
+from quorate.runbooks.table import FREQUENT_KINDS
+from worker.console.charts import RecoveryPlot, build_recovery_plot
 from worker.console.request import ConsoleRequest
-from worker.console.routes import Page
+from worker.console.routes import Page, read_choice, read_number, select_page
 from worker.service.answer import Answer
 from worker.service.console.record_selection import (
     ALL_KINDS,

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from starlette.responses import Response
 
-from quorate.errors import Missing
+from quorate.common.errors import Missing
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page, Right
 

@@ -5,14 +5,14 @@ from functools import cache
 
 from starlette.responses import Response
 
-from quorate.errors import BadInput, Missing
+from quorate.common.errors import BadInput, Missing
+from worker.console.rendering import render_runbook
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
-from worker.console.runbook_html import render_runbook
 from worker.service.answer import Answer
 from worker.service.json.page import build_page_answer, build_page_list
-from worker.service.kit.wheels import list_pages
-from worker.service.page_index import PageIndex, read_page_index
+from worker.service.kit import list_pages
+from worker.service.pages import PageIndex, read_page_index
 
 
 @cache

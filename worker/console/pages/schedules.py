@@ -9,14 +9,13 @@ from urllib.parse import urlencode
 
 from starlette.responses import Response
 
-from quorate.advice import advise
-from quorate.errors import Unreachable
-from quorate.schedule.temporal_names import parse_schedule_cluster
-from worker.console.lists import read_choice, select_page
+from quorate.common.advice import advise
+from quorate.common.errors import Unreachable
+from quorate.engine.temporal_names import parse_schedule_cluster
 from worker.console.request import ConsoleRequest
-from worker.console.routes import Action, Page
+from worker.console.routes import Action, Page, read_choice, select_page
 from worker.service.answer import Answer
-from worker.service.console.safe_runs import list_safe_schedules, trigger_safe_run
+from worker.service.console.steering import list_safe_schedules, trigger_safe_run
 from worker.service.json.schedules import build_schedule_list
 from worker.service.schedules.schedule_actions import (
     ScheduleEntry,

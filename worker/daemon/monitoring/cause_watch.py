@@ -7,31 +7,31 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from quorate.advice import advise
+from quorate.common.advice import advise
+from quorate.common.errors import Denied, Unreachable
 from quorate.diagnosis.polled_outages import is_backup_since
-from quorate.errors import Denied, Unreachable
 from quorate.etcd.members import compute_quorum
-from quorate.monitoring.causes import (
+from quorate.monitoring.incidents import (
     OF_OUTAGE,
     OF_SETBACK,
     Cause,
     Handling,
     choose_handling,
+    format_incident,
     list_store_symptoms,
     name_symptom,
 )
-from quorate.monitoring.incidents import format_incident
 from quorate.monitoring.notifications import (
     BLOCKED_OUTCOME,
     OUTAGE_OUTCOMES,
+    STORE_FAILING_S,
     STORE_OUTCOME,
     UNREACHABLE_OUTCOME,
     WENT_BACK_OUTCOME,
     Notification,
     build_lasting_notification,
 )
-from quorate.monitoring.obstacles import STORE_FAILING_S
-from quorate.runbook_table import get_abilities
+from quorate.runbooks.table import get_abilities
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor, StoreMonitor
 from worker.daemon.monitoring.cluster_watches import ClusterWatches
 from worker.daemon.monitoring.periodic_checks import run_and_describe_failure

@@ -10,21 +10,20 @@ from dataclasses import dataclass, field
 from activities.cluster.cached_backup_index import CachedBackupIndex
 from activities.cluster.queries import ask_all
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
-from quorate.backup.cluster_listing import list_hidden_objects
-from quorate.backup.manifest_signature import find_signature_problem
-from quorate.backup.merged_index import merge_distrust, merge_indexes
-from quorate.backup.undelivered import StoreGap, is_log_stranded
-from quorate.cluster.write_stop import is_stop_current
+from quorate.backup.signatures import find_signature_problem
+from quorate.backup.store_listing import StoreGap, is_log_stranded, list_hidden_objects, merge_distrust, merge_indexes
+from quorate.cluster.revision_loss import is_stop_current
+from quorate.common.errors import Failed, NoAnswer, QuorateError, Unreachable
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.change_log import estimate_least_loss, find_last_gap
-from quorate.diagnosis.member_polls import (
+from quorate.diagnosis.polled_outages import (
+    OutageTracker,
+    Poll,
     fingerprint_members,
     is_majority_stopped,
     is_quorum_surely_lost,
     list_refusing_majority,
 )
-from quorate.diagnosis.polled_outages import OutageTracker, Poll
-from quorate.errors import Failed, NoAnswer, QuorateError, Unreachable
 from quorate.etcd.data_loss import LossEstimate, choose_stop_time, find_stop_time, select_deciding_samples
 from quorate.etcd.members import EtcdStatus
 from quorate.etcd.revision_clock import NO_QUORUM, SAMPLE_EVERY_S, RevisionSample, build_revision_samples

@@ -12,21 +12,19 @@ import structlog
 
 from activities.adapters.etcd.polling import PollingClients
 from activities.adapters.etcd.status_probe import TlsContexts
-from quorate.errors import Failed
+from quorate.common.errors import Failed
 from quorate.etcd.revision_clock import RevisionSample
+from worker.daemon.monitoring.backup_watches import DailyLogProof, SetbackWatch
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor, build_cluster_monitor
 from worker.daemon.monitoring.credential_watch import CredentialWatch
-from worker.daemon.monitoring.daily_log_proof import DailyLogProof
 from worker.daemon.monitoring.fleet_watch import FleetWatch
 from worker.daemon.monitoring.left_out_watch import LeftOutWatch
 from worker.daemon.monitoring.member_polls import MemberPolls
 from worker.daemon.monitoring.metrics_server import SavedCatalogueSamples
 from worker.daemon.monitoring.pacing import Pacing, get_pacing
 from worker.daemon.monitoring.periodic_checks import CheckPool, PeriodicCheck, run_and_describe_failure
-from worker.daemon.monitoring.record_removal import RecordRemoval
-from worker.daemon.monitoring.record_summary import RecordWatch
+from worker.daemon.monitoring.records import RecordRemoval, RecordWatch
 from worker.daemon.monitoring.remedy_watch import RemedyWatch, ServerOperations
-from worker.daemon.monitoring.setback_watch import SetbackWatch
 from worker.daemon.monitoring.temporal_watch import TemporalWatch
 from worker.runtime.wiring import Wiring
 

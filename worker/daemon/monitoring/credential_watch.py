@@ -5,25 +5,28 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from activities.cluster.queries import ask_all
-from activities.cluster.tunnels import ForwardedApis
-from quorate.diagnosis.own_credentials import diagnose_own_credentials
-from quorate.discovery.copied_credentials import PemCredential, choose_renewal, locate_sources, renew_kubeconfig
-from quorate.errors import Denied, NoAnswer, QuorateError, Refusal
+from activities.cluster.queries import ForwardedApis, ask_all
+from quorate.cluster.discovery.credential_files import PemCredential, choose_renewal, locate_sources, renew_kubeconfig
+from quorate.common.errors import Denied, NoAnswer, QuorateError, Refusal
+from quorate.diagnosis.certificates import diagnose_own_credentials
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.monitoring.incidents import format_incident
-from quorate.monitoring.notifications import EXPIRING_OUTCOME, Notification, build_obstacle_notification
-from quorate.monitoring.obstacles import BackupObstacle
+from quorate.monitoring.notifications import (
+    EXPIRING_OUTCOME,
+    BackupObstacle,
+    Notification,
+    build_obstacle_notification,
+)
 from quorate.node.facts.certificates import DAY_S
 from quorate.node.facts.probe import Probe
 from quorate.ports import SecretResolver
 from quorate.remote.command import Command, Node, Ticket, get_reference_path, list_member_nodes
-from quorate.site.credentials import list_credentials, locate_server_credentials
+from quorate.restore.site.credentials import list_credentials, locate_server_credentials
 from worker.runtime.own_outcome import seal_outcome
 from worker.runtime.wiring import Wiring, build_etcds
 from worker.service.inputs import make_operation_id
-from worker.state.init_copies import read_init_copies
+from worker.state.recorded_facts import read_init_copies
 
 RENEW_BEFORE_S = 90 * DAY_S  # a server of K3s renews at a start within that time, and newer versions earlier
 Files = dict[str, bytes]  # by reference

@@ -9,25 +9,25 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
 from activities.cluster.survey import build_listing
-from quorate.advice import advise
 from quorate.backup.catalogue import BackupIndex
 from quorate.cluster.state import BackupListing, ClusterState, Lineage
+from quorate.common.advice import advise
+from quorate.common.errors import NoAnswer
 from quorate.continuous.follower_state import FollowerState
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.member_polls import diagnose_polled_members, fingerprint_members, get_polled_quorum_state
 from quorate.diagnosis.membership import select_members
+from quorate.diagnosis.polled_outages import diagnose_polled_members, fingerprint_members, get_polled_quorum_state
 from quorate.diagnosis.refused_advice import replace_refused_finding_advice
 from quorate.diagnosis.rules import FIRST_FINDINGS, diagnose_alarms, diagnose_backups, diagnose_restore_proofs
 from quorate.drill.coverage import DrillCoverage
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.errors import NoAnswer
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import EtcdStatus, MemberStatuses
 from quorate.inventory.models import Cluster
 from quorate.node.facts.probe import NodeState
 from worker.daemon.monitoring.pacing import DEFAULT_PACING
-from worker.service.health.cluster_health import (
+from worker.service.diagnosis.cluster_health import (
     ClusterHealth,
     find_due_drills,
     find_log_findings,
@@ -36,7 +36,7 @@ from worker.service.health.cluster_health import (
     summarize_health,
     summarize_quorum,
 )
-from worker.service.health.cluster_summary import UNKNOWN, ClusterSummary, QuorumSummary, format_quorum
+from worker.service.diagnosis.cluster_summary import UNKNOWN, ClusterSummary, QuorumSummary, format_quorum
 
 ELECTION_LIMIT_S = 5.0  # members that have no leader for longer have lost the quorum
 NODES = "the nodes"  # begins each reason for `unknown` that only a survey can remove

@@ -9,9 +9,9 @@ from enum import IntEnum
 
 from worker.daemon.monitoring.fleet_observations import ClusterObservations
 from worker.daemon.monitoring.pacing import DEFAULT_PACING, Pacing
-from worker.runtime.survey_wiring import open_survey_wiring
+from worker.runtime.small_wirings import open_survey_wiring
 from worker.runtime.wiring import Wiring
-from worker.service.health.cluster_health import ClusterHealth, read_cluster_health, read_detailed_health
+from worker.service.diagnosis.cluster_health import ClusterHealth, read_cluster_health, read_detailed_health
 
 SURVEYS_AT_ONCE = 2  # at most one of them is of a cluster that may hang
 LEAST_PAUSE_S = 10.0  # between two surveys of one cluster

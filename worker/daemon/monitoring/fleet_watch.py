@@ -3,28 +3,28 @@
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 from quorate.backup.catalogue import BackupIndex
-from quorate.backup.undelivered import StoreGap
+from quorate.backup.store_listing import StoreGap
+from quorate.common.errors import Failed, QuorateError
 from quorate.diagnosis.finding import Finding
-from quorate.diagnosis.member_polls import fingerprint_members
+from quorate.diagnosis.polled_outages import fingerprint_members
 from quorate.drill.coverage import DrillCoverage
-from quorate.errors import Failed, QuorateError
+from quorate.engine.temporal_names import parse_schedule_cluster
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import MemberStatuses
-from quorate.monitoring.obstacles import BackupObstacle
-from quorate.runbook import Lock
-from quorate.runbook_table import ROUTINE_KINDS, get_abilities, get_lock
+from quorate.monitoring.notifications import BackupObstacle
+from quorate.runbooks.row import Lock
+from quorate.runbooks.table import ROUTINE_KINDS, get_abilities, get_lock
 from worker.daemon.monitoring.fleet_observations import (
     AgeLimits,
     ClusterObservations,
     reduce_catalogue,
     reduce_survey,
 )
-from worker.daemon.monitoring.fleet_publisher import FleetPublisher, list_changed_keys
 from worker.daemon.monitoring.fleet_surveys import (
     SETTLE_S,
     SURVEYS_AT_ONCE,
@@ -39,10 +39,10 @@ from worker.daemon.monitoring.schedule_watch import ScheduleFindings
 from worker.runtime.health_file import read_daemon_obstacles
 from worker.runtime.operation_status import OperationStatus
 from worker.runtime.wiring import Wiring
-from worker.service.health.cluster_summary import ClusterSummary
-from worker.service.health.fleet import FEW_CLUSTERS, Fleet
-from worker.service.health.fleet_file import read_fleet_file, write_fleet_file
-from worker.service.health.overview import add_daemon_findings, find_machine_findings
+from worker.service.diagnosis.cluster_summary import ClusterSummary, QuorumSummary
+from worker.service.diagnosis.fleet import FEW_CLUSTERS, Fleet
+from worker.service.diagnosis.fleet_file import STALE_S, read_fleet_file, write_fleet_file
+from worker.service.diagnosis.overview import add_daemon_findings, find_machine_findings
 from worker.service.operations.open_operation import get_awaited_answer
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.schedules.schedule_status import SchedulesById
@@ -350,3 +350,70 @@ class FleetWatch:
             write_fleet_file(settings, self.publisher.fleet)
         except OSError as error:
             raise Failed(f"the state directory: {error}") from error
+
+
+# Hold the newest fleet, and the version numbers that tell open pages when to load it again.
+
+AGES_S = 30.0  # all versions change this often, so that open pages show true ages
+STOPPED_REASON = "the daemon has stopped updating its figures; see its log"
+
+
+@dataclass(slots=True)
+class FleetPublisher:
+    """One thread publishes, and any thread reads."""
+
+    fleet: Fleet = field(default_factory=Fleet)
+    versions: dict[str, int] = field(default_factory=dict)  # by cluster; "" for the fleet
+
+    def get_fleet(self) -> Fleet:
+        """Return the fleet. If the thread that publishes is stuck, nothing in it is known any longer."""
+        fleet = self.fleet
+        if time.time() - fleet.published_at <= STALE_S:
+            return fleet
+        clusters = {
+            name: replace(
+                each,
+                quorum=QuorumSummary(observed_at=each.quorum.observed_at),
+                loss=None,
+                unknown_reasons=(STOPPED_REASON,),
+            )
+            for name, each in fleet.clusters.items()
+        }
+        return replace(fleet, clusters=clusters, open_operations=(), operations_observed_at=0.0)
+
+    def get_version(self, cluster: str) -> int:
+        return self.versions.get(cluster, 0) + int(time.monotonic() // AGES_S)
+
+    def publish_fleet(self, fleet: Fleet) -> None:
+        previous, self.fleet = self.fleet, fleet
+        changed = set(list_changed_clusters(previous, fleet))
+        if changed:
+            changed.add("")
+        for name in {*changed, *list_surveyed_clusters(previous, fleet)}:
+            self.versions[name] = self.versions.get(name, 0) + 1
+
+
+def list_changed_clusters(old: Fleet, new: Fleet) -> Iterator[str]:
+    """List the clusters about which there is something new to show."""
+    if (old.are_operations_known, old.machine_findings) != (new.are_operations_known, new.machine_findings):
+        yield from new.clusters
+    yield from list_changed_keys(old.clusters, new.clusters)
+    yield from map(parse_schedule_cluster, list_changed_keys(old.schedules, new.schedules))
+    old_open, new_open = ({each.run: each for each in fleet.open_operations} for fleet in (old, new))
+    yield from (run.cluster for run in list_changed_keys(old_open, new_open))
+    for operation in list_changed_keys(old.finished_operations, new.finished_operations):
+        if finished := new.finished_operations.get(operation):
+            yield from (run.cluster for run in finished.runs)
+
+
+def list_surveyed_clusters(old: Fleet, new: Fleet) -> Iterator[str]:
+    """List the clusters with a new survey. It changes their own pages, even if it has found nothing new."""
+    return (
+        name for name, each in new.clusters.items() if each.surveyed_at != old.clusters.get(name, each).surveyed_at
+    )
+
+
+def list_changed_keys[Key](old: Mapping[Key, object], new: Mapping[Key, object]) -> Iterator[Key]:
+    if old is not new:
+        yield from old.keys() - new.keys()
+        yield from (key for key, value in new.items() if (before := old.get(key)) is not value and before != value)

@@ -15,12 +15,12 @@ from activities.durable_files import replace_file
 from activities.engine.audited import AuditedHosts
 from activities.path_checks import is_directory
 from activities.restore.left_out_fence import LeftOutFence, LeftOutNode, is_fenced
-from quorate.cluster.left_out_members import LeftOutMember
+from quorate.cluster.outside_members import LeftOutMember
+from quorate.common.errors import Failed, QuorateError, Unreachable
+from quorate.common.operation_ids import format_operation_id
 from quorate.engine.record_layout import CLUSTER_FILE
-from quorate.errors import Failed, QuorateError, Unreachable
 from quorate.inventory.models import Cluster
 from quorate.monitoring.metrics import MetricSample
-from quorate.operation_ids import format_operation_id
 from quorate.remote.command import Ticket
 from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.runtime.wiring import Wiring

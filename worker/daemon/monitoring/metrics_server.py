@@ -25,7 +25,7 @@ from prometheus_client.registry import Collector
 
 from activities.durable_files import replace_file
 from quorate.backup.catalogue import Manifest
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
 from quorate.monitoring.metric_definitions import METRICS
 from quorate.monitoring.metrics import MetricSample
 from worker.daemon.process.health import DaemonReadiness, add_health_paths

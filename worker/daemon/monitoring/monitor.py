@@ -22,14 +22,13 @@ from worker.daemon.monitoring.notifier import Notifier
 from worker.daemon.monitoring.obstacle_watch import ObstacleWatch
 from worker.daemon.monitoring.pacing import Pacing, get_pacing
 from worker.daemon.monitoring.periodic_checks import PeriodicCheck, start_thread
-from worker.daemon.monitoring.record_summary import RecordWatch
+from worker.daemon.monitoring.records import RecordWatch
 from worker.daemon.monitoring.temporal_watch import TemporalWatch
-from worker.daemon.process.health import DaemonReadiness
-from worker.daemon.process.machine_checks import raise_descriptor_limit
+from worker.daemon.process.health import DaemonReadiness, raise_descriptor_limit
 from worker.runtime.operations_client import OperationsClient, get_version
 from worker.runtime.wiring import Wiring
 from worker.service.records.operation_history import OperationHistory
-from worker.state.state_disk import get_free_bytes
+from worker.state.state_directory import get_free_bytes
 
 YOUNG_COLLECTIONS = 1000  # between two full ones that Python starts by itself; its default is 10
 

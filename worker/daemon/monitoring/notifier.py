@@ -2,24 +2,30 @@
 
 import socket
 import threading
-from collections.abc import Iterator
-from dataclasses import dataclass
+import time
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from functools import partial
 
-from quorate.errors import Failed
+from quorate.cluster.comparison.regressions import Difference, Verdict, describe_difference
+from quorate.common.errors import Failed
+from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.incidents import format_incident
-from quorate.monitoring.metrics import MetricSample
+from quorate.monitoring.metrics import MetricSample, RunOutcome
 from quorate.monitoring.notifications import (
     BLOCKED_OUTCOME,
     EXPIRING_OUTCOME,
     NOT_IN_FORCE_OUTCOME,
+    OVERDUE_CAUSE,
     WHY_MAX,
+    WORSE_OUTCOME,
     Notification,
 )
-from quorate.monitoring.obstacles import OVERDUE_CAUSE
+from quorate.runbooks.row import Lock
+from quorate.runbooks.table import get_lock
 from worker.daemon.monitoring.cause_watch import CauseWatch
 from worker.daemon.monitoring.cluster_watches import ClusterWatches
-from worker.daemon.monitoring.late_start_watch import LateStartWatch
 from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.daemon.monitoring.obstacle_watch import ObstacleWatch
 from worker.daemon.monitoring.pacing import Pacing
@@ -31,8 +37,10 @@ from worker.daemon.monitoring.webhook_notifications import (
     WebhookReceiver,
 )
 from worker.inventory_file import Settings
+from worker.runtime.aftermath import START_S, close_mended, select_due
 from worker.runtime.inventory_status import read_inventory_status
 from worker.runtime.wiring import Wiring
+from worker.state.recorded_facts import OpenRegression, RegressionRecords
 
 EDITING_S = 60.0  # the person who edits the file may correct it, or run `quorate reload`
 
@@ -167,3 +175,66 @@ class InventoryNotice:
             )
             self.notifications = (notification,)
         return (MetricSample("quorate_inventory_in_force", (), float(not problem)),)
+
+
+# Notify about what was still starting at the end of an operation, and has not started since.
+
+WATCHED_S = 3600.0  # after an operation; what fails later need not be its fault
+
+
+@dataclass(slots=True)
+class LateStartWatch:
+    """Checks whether what was still starting at the end of a recent operation has started.
+
+    It surveys a cluster only while something is open. Each operation gets at most one notification.
+    """
+
+    wiring: Wiring
+    list_runs: Callable[[], Iterable[RunOutcome]]
+    notifications: dict[str, Notification] = field(default_factory=dict)  # by operation
+
+    def check_recent_operations(self) -> None:
+        settings, now = self.wiring.settings, time.time()
+        records = RegressionRecords(settings.operations, settings.state)
+        recent_runs = [run for run in self.list_runs() if START_S < now - run.ended < WATCHED_S]
+        notifications = {
+            run.operation: self.notifications[run.operation]
+            for run in recent_runs
+            if run.operation in self.notifications
+        }
+        for run in recent_runs:
+            if run.operation in notifications or get_lock(run.kind) is not Lock.NODES:
+                continue
+            starting = tuple(each for each in records.list_open_of_operation(run.operation) if each.starting)
+            if starting and run.cluster in settings.inventory.clusters:
+                notifications |= {each.operation: each for each in self._review_operation(records, run, starting)}
+        self.notifications = notifications
+
+    def _review_operation(
+        self, records: RegressionRecords, run: RunOutcome, starting: tuple[OpenRegression, ...]
+    ) -> Iterator[Notification]:
+        cluster, store = self.wiring.settings.get_cluster(run.cluster), self.wiring.settings.get_store(run.cluster)
+        state = self.wiring.surveyor.survey(run.cluster, cluster, store)
+        context = DiagnosisContext(run.cluster, cluster, state, datetime.now(UTC))
+        if state.has_quorum and not (context.claim or context.frozen):
+            unmended = close_mended(self.wiring.observer, records, context, select_due(starting, context))
+            yield from build_late_start_notification(context, run, unmended.values())
+
+
+def build_late_start_notification(
+    context: DiagnosisContext, run: RunOutcome, differences: Iterable[Difference]
+) -> Iterator[Notification]:
+    """Build one notification for everything that certainly does not work; none if there is no such thing."""
+    certain = (each for each in differences if each.verdict is not Verdict.UNKNOWN)
+    if regressions := [describe_difference(context.name, context.settings, each) for each in certain]:
+        reason = "; ".join(each.message for each in regressions)[:WHY_MAX]
+        yield Notification(
+            f"{run.operation}/{run.file}/not-started",
+            run.ended + START_S,
+            run.cluster,
+            run.operation,
+            run.kind,
+            WORSE_OUTCOME,
+            reason,
+            command=regressions[0].next,
+        )

@@ -16,11 +16,13 @@ from quorate.monitoring.notifications import (
     BLOCKED_OUTCOME,
     LOG_OUTCOME,
     UNENCRYPTED_OUTCOME,
+    BackupObstacle,
     Notification,
     build_lasting_notification,
     draft_obstacle_notification,
+    find_schedule_obstacle,
+    find_store_obstacle,
 )
-from quorate.monitoring.obstacles import BackupObstacle, find_schedule_obstacle, find_store_obstacle
 from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.process.health import DaemonReadiness
 

@@ -7,11 +7,11 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
 from quorate.etcd.revision_clock import SAMPLE_EVERY_S
+from quorate.inventory.daemon_settings import LARGE_FLEET_ABOVE
 from quorate.inventory.models import Inventory
-from quorate.monitoring.fleet_size import LARGE_FLEET_ABOVE
 from quorate.monitoring.metrics import list_kinds_with_zeros, list_outcomes
-from worker.runtime.concurrent_queries import AT_ONCE
-from worker.service.health.fleet import FEW_CLUSTERS
+from worker.runtime.temporal_connection import AT_ONCE
+from worker.service.diagnosis.fleet import FEW_CLUSTERS
 
 DESCRIPTORS_A_MEMBER = 4  # one for its polls; more for a tunnel, a change log, or while it is slow
 CONSOLE_DESCRIPTORS = 1200  # the connections that its two listeners accept

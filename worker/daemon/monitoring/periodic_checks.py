@@ -13,7 +13,7 @@ from heapq import heapify, heappop, heappush
 
 import structlog
 
-from quorate.errors import QuorateError
+from quorate.common.errors import QuorateError
 
 THREADS = 16
 PER_TARGET = 4  # a store that hangs blocks at most so many threads

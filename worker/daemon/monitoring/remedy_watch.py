@@ -9,13 +9,13 @@ from typing import Any, Protocol
 
 import structlog
 
-from activities.cluster.queries import try_asking
-from activities.cluster.tunnels import read_metrics
+from activities.cluster.queries import read_metrics, try_asking
+from quorate.common.errors import NoAnswer
 from quorate.diagnosis.cluster_size import is_fragmented
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Remedy
 from quorate.diagnosis.membership import list_learners, select_members
-from quorate.diagnosis.remedies import find_remedies
+from quorate.diagnosis.remedies import RemedyWait, find_remedies
 from quorate.diagnosis.remedy_guards import (
     OWNER_PATHS,
     REMEDY_GUARDS,
@@ -25,19 +25,17 @@ from quorate.diagnosis.remedy_guards import (
     get_least_wait_s,
     is_confirmed,
 )
-from quorate.diagnosis.remedy_wait import RemedyWait
 from quorate.engine.gates import list_gates
 from quorate.engine.operation import OperationRequest
-from quorate.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.models import Cluster
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import FaultKind
 from quorate.monitoring.metrics import RunOutcome
 from quorate.monitoring.notifications import MENDING_OUTCOME, PROPOSED_OUTCOME, Notification
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import build_node
-from quorate.runbook import Lock
-from quorate.runbook_table import get_runbook, list_runbook_names
+from quorate.runbooks.row import Lock
+from quorate.runbooks.table import get_runbook, list_runbook_names
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import OPERATION_TIMEOUTS, Wiring

@@ -7,13 +7,12 @@ from dataclasses import dataclass, field
 from temporalio.api.workflowservice.v1 import ListSchedulesRequest
 
 from quorate.diagnosis.finding import Finding
-from quorate.schedule.temporal_names import parse_schedule_cluster
+from quorate.engine.temporal_names import parse_schedule_cluster
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.inventory_file import Settings
-from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
-from worker.runtime.temporal_connection import RPC_TIMEOUT
+from worker.runtime.temporal_connection import RPC_TIMEOUT, query_few_at_once
 from worker.service.schedules.schedule_status import (
     SchedulesById,
     ScheduleStatus,

@@ -7,7 +7,8 @@ from typing import Any
 
 from temporalio.service import RPCError
 
-from quorate.errors import Unreachable
+from quorate.common.errors import Unreachable
+from quorate.engine.temporal_names import BACKUP_TASK, parse_schedule_task
 from quorate.monitoring.metrics import (
     MetricSample,
     sample_active_operations,
@@ -17,12 +18,11 @@ from quorate.monitoring.notifications import (
     build_approval_notification,
     build_hold_notification,
 )
-from quorate.schedule.temporal_names import BACKUP_TASK, parse_schedule_task
 from worker.daemon.monitoring.fleet_watch import FleetWatch
 from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.daemon.monitoring.schedule_watch import Schedules, ScheduleWatch
-from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.operations_client import OperationsClient, OperationStatus
+from worker.runtime.temporal_connection import query_few_at_once
 
 ANSWER_S = 30.0  # for one query of Temporal
 

@@ -10,9 +10,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from quorate.errors import Denied, Failed, QuorateError
+from quorate.common.errors import Denied, Failed, QuorateError
 from quorate.inventory.daemon_settings import Webhook
-from quorate.monitoring.causes import Handling
+from quorate.monitoring.incidents import Handling
 from quorate.monitoring.metrics import MetricSample
 from quorate.monitoring.notifications import (
     RESOLVED_OUTCOME,

@@ -5,24 +5,28 @@ start calls no webhook.
 """
 
 import asyncio
+import errno
 import os
+import resource
 import socket
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.advice import advise
-from quorate.errors import Unreachable
-from quorate.monitoring.obstacles import BackupObstacle
+from quorate.common.advice import advise
+from quorate.common.errors import Unreachable
+from quorate.monitoring.notifications import BackupObstacle
 from worker.daemon.process.logging_setup import rotate_logs
-from worker.daemon.process.machine_checks import find_machine_obstacle
 from worker.inventory_file import Settings
 from worker.runtime.health_file import STUCK_S, build_stuck_obstacle, open_health_file
+from worker.state import state_directory
 
 if TYPE_CHECKING:
     from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
+
 
 POLL_S = 5.0
 TEMPORAL_SILENT_S = 30.0  # after this time without an answer, the daemon is not ready
@@ -141,3 +145,51 @@ def feed_watchdog() -> None:
     if "WATCHDOG_USEC" in os.environ:
         with suppress(OSError):  # systemd notices the silence
             notify_systemd("WATCHDOG=1")
+
+
+# Check what every operation needs of the daemon's machine: descriptors, and a state directory that takes writes.
+
+NEEDED_DESCRIPTORS = 32  # for the connections of one backup to its members, nodes and store
+PROBE_FILE = "probe.part"  # relative to the state directory
+
+
+def raise_descriptor_limit(needed: int) -> None:
+    """Raise the soft limit of open files to twice what members and console need, as far as the hard limit allows."""
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if 2 * needed > soft_limit:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(2 * needed, hard_limit), hard_limit))
+
+
+def find_machine_obstacle(state: Path) -> BackupObstacle | None:
+    return find_descriptor_obstacle() or find_disk_obstacle(state)
+
+
+def find_descriptor_obstacle() -> BackupObstacle | None:
+    limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        open_count = len(os.listdir("/proc/self/fd"))  # noqa: PTH208 - only the number is needed
+    except OSError as error:
+        open_count = limit if error.errno in {errno.EMFILE, errno.ENFILE} else 0
+    if limit - open_count >= NEEDED_DESCRIPTORS:
+        return None
+    advice = advise(
+        "down", comment="raise the limit (ulimit -n, or LimitNOFILE of the unit), then", then=advise("up", "--detach")
+    )
+    return BackupObstacle(
+        "open-files",
+        f"the daemon has {open_count} open files, and its limit is {limit}",
+        advice,
+        restart_helps=True,
+    )
+
+
+def find_disk_obstacle(state: Path) -> BackupObstacle | None:
+    """Try a write, because free space says nothing of inodes, quotas or a file system that has become read-only."""
+    try:
+        if not (message := state_directory.explain_full_disk(state)):
+            (state / PROBE_FILE).write_bytes(b"x")
+            (state / PROBE_FILE).unlink()
+            return None
+    except OSError as error:
+        message = f"the state directory {state} cannot be written: {error.strerror}"
+    return BackupObstacle("state-disk", message, state_directory.advise_freeing_disk(state))

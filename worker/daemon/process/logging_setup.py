@@ -17,7 +17,7 @@ from temporalio.exceptions import ApplicationError
 from temporalio.runtime import LoggingConfig, Runtime, TelemetryConfig
 
 from activities.path_checks import path_exists
-from quorate.text.control_characters import show_invisible, show_on_one_line
+from quorate.common.control_characters import show_invisible, show_on_one_line
 
 REPEAT_S = 3600.0
 SHARED_PROCESSORS: list[Any] = [

@@ -10,14 +10,14 @@ from temporalio.common import RawValue
 
 from activities.path_checks import path_exists
 from quorate.admission.requests import AnyRequest, admit_adoption, admit_request, admit_restore, check_request_names
+from quorate.common.errors import OtherInventory, Refusal
+from quorate.drill.runbook import DrillRequest
+from quorate.drill.scenario import parse_scenario
 from quorate.engine.operation import OperationRequest
-from quorate.errors import OtherInventory, Refusal
+from quorate.engine.temporal_names import get_run_workflow_id
 from quorate.inventory.models import Cluster
-from quorate.runbook_table import get_abilities
-from quorate.runbooks.adopt import NodeTraces, find_adoption_point
-from quorate.runbooks.drill import DrillRequest
-from quorate.scenario.fields import parse_scenario
-from quorate.schedule.temporal_names import get_run_workflow_id
+from quorate.restore.adopt import NodeTraces, find_adoption_point
+from quorate.runbooks.table import get_abilities
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.inventory_file import Settings
 from worker.scenarios import require_own_name

@@ -19,8 +19,8 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from temporalio.service import RPCError, RPCStatusCode
 from temporalio.worker import Worker
 
-from quorate.errors import Busy, Unreachable
-from quorate.schedule.temporal_names import ServerNames
+from quorate.common.errors import Busy, Unreachable
+from quorate.engine.temporal_names import ServerNames
 from worker.runtime.temporal_connection import RPC_TIMEOUT
 from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
 from workflows.active_daemon import HEARTBEAT_TIMEOUT, HOLD, ActiveDaemon

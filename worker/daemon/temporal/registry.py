@@ -1,25 +1,30 @@
-"""The workflows of the daemon, and the activities of runbook queue."""
+"""The workflows and activities of the daemon, and the replay of every open operation before it polls."""
 
+import re
+from collections.abc import Iterable
+
+import structlog
 from pydantic import TypeAdapter
+from temporalio.api.enums.v1 import EventType
+from temporalio.client import WorkflowHistory
+from temporalio.service import RPCError
+from temporalio.worker import Replayer
 
 from activities.backup.backup_verification import VerifyActivities
 from activities.backup.bundle_upload import BundleActivities
-from activities.backup.preflight import PreflightActivities
+from activities.backup.scheduled_run import PreflightActivities
 from activities.backup.setback_check import SetbackCheck
 from activities.backup.snapshot_copy import CopyActivities
 from activities.backup.snapshot_upload import SnapshotActivities
-from activities.cluster.before_and_after import ComparisonActivities
-from activities.cluster.tunnels import ForwardedApis, ForwardedDisks
+from activities.cluster.cluster_observer import ComparisonActivities
+from activities.cluster.queries import ForwardedApis, ForwardedDisks
 from activities.drill.availability_probe import ProbeActivities
-from activities.drill.damaged_backup import DamagedBackupActivities
+from activities.drill.data_faults import DamagedBackupActivities, MistakenDeletionActivities, RemovableFilesActivities
 from activities.drill.drill_activities import DrillActivities
-from activities.drill.mistaken_deletion import MistakenDeletionActivities
-from activities.drill.removable_files import RemovableFilesActivities
 from activities.drill.sandbox_api_server import ApiServerActivities
 from activities.drill.sandbox_restore import SandboxActivities
 from activities.drill.site_proof import SiteProofActivities
-from activities.engine.approvals import ApprovalActivities, PreapprovalActivities
-from activities.engine.decisions import DecisionActivities
+from activities.engine.approvals import ApprovalActivities, DecisionActivities, PreapprovalActivities
 from activities.engine.registration import Activities, collect_activities
 from activities.restore.bootstrap_activities import BootstrapActivities
 from activities.restore.cluster_verification import ClusterActivities
@@ -28,32 +33,39 @@ from activities.restore.first_member import FirstMemberActivities
 from activities.restore.key_lists import KeyListActivities
 from activities.restore.kubernetes_corrections import CorrectionActivities
 from activities.restore.lost_node_files import LostFilesActivities
-from activities.restore.member_rejoin import MemberRejoinActivities
-from activities.restore.member_replacement import MemberReplacementActivities
-from activities.restore.member_snapshot import MemberSnapshotActivities
-from activities.restore.moment_fold import MomentActivities
+from activities.restore.member_replacement import MemberRejoinActivities, MemberReplacementActivities
 from activities.restore.node_activities import NodeActivities
+from activities.restore.site.kubernetes_records import SiteRecordActivities
+from activities.restore.site.node_preparation import NodePreparationActivities, ServerActivities
+from activities.restore.source_snapshot import MemberSnapshotActivities, MomentActivities
 from activities.rolling.authority_rotation import AuthorityActivities
 from activities.rolling.certificate_rotation import CertificateActivities
-from activities.rolling.kubeadm_steps import KubeadmActivities
 from activities.rolling.member_maintenance import MaintenanceActivities
 from activities.rolling.member_restart import RestartActivities
-from activities.rolling.membership_changes import MembershipActivities
-from activities.rolling.new_node_proof import NewNodeActivities
+from activities.rolling.membership_changes import KubeadmActivities, MembershipActivities, NewNodeActivities
 from activities.rolling.rolling_cluster import RollingServices
 from activities.rolling.version_change import UpgradeActivities
-from activities.site.kubernetes_records import SiteRecordActivities
-from activities.site.node_preparation import NodePreparationActivities
-from activities.site.server_steps import ServerActivities
-from quorate.runbook_table import list_runbooks
+from quorate.common.advice import Advice
+from quorate.common.errors import OtherVersion
+from quorate.runbooks.table import list_runbooks
 from worker.daemon.own_checks import build_check_activities
-from worker.runtime.temporal_connection import order_search_attributes
+from worker.runtime.operations_client import (
+    OperationRun,
+    OperationsClient,
+    get_server_address,
+    get_silent_runtime,
+    get_version,
+)
+from worker.runtime.temporal_connection import DATA_CONVERTER, build_refused_error, order_search_attributes
 from worker.runtime.wiring import Wiring
-from worker.service.kit.archive import read_kit_settings
-from worker.state.cluster_notes import ClusterNotes
-from workflows.plan_query import PlanQueryWorkflow, RehearsalQueryWorkflow
+from worker.runtime.workflow_sandbox import WORKFLOW_SANDBOX
+from worker.service.kit import read_kit_settings
+from worker.state.daemon_notes import ClusterNotes
+from workflows.admission import AdmissionInterceptor, PlanQueryWorkflow, RehearsalQueryWorkflow
 from workflows.runbook_workflows import WORKFLOW_BY_RUNBOOK
 from workflows.scheduled_runs import ScheduledBackup, ScheduledDrill, ScheduledMaintenance
+
+# The workflows of the daemon, and the activities of runbook queue.
 
 WORKFLOWS = (
     *WORKFLOW_BY_RUNBOOK.values(),
@@ -172,3 +184,65 @@ def list_stream_activities(wiring: Wiring) -> Activities:
         DecisionActivities(services.journals),
         wiring.record_writer.seal_record,  # these operations write only their outcome
     )
+
+
+# Replay every open operation before the daemon polls.
+# If this version would decide differently, the daemon does not start.
+
+BEGUN_EVENT = EventType.EVENT_TYPE_WORKFLOW_TASK_COMPLETED
+REPLAY_ERROR = re.compile(r'message: "(?:\[TMPRL1100\] )?(.+?)", source')
+log = structlog.get_logger("quorate.daemon")
+
+
+async def refuse_incompatible_operations(operations: OperationsClient, workflows: Iterable[type] = WORKFLOWS) -> None:
+    """Raise OtherVersion, which names every open operation that this code would continue differently."""
+    incompatible: list[tuple[OperationRun, str]] = []
+    for run, history in await read_open_histories(operations):
+        difference = await find_replay_difference(tuple(workflows), history)
+        log.info("open operation", operation=run.operation, begun_by=run.version, goes_on=not difference)
+        incompatible += [(run, difference)] if difference else []
+    if incompatible:
+        raise OtherVersion(
+            "; ".join(format_incompatible_operation(*each) for each in incompatible),
+            next=advise_old_version(operations, incompatible[0][0]),
+        )
+
+
+async def read_open_histories(operations: OperationsClient) -> list[tuple[OperationRun, WorkflowHistory]]:
+    """Read the history of every open operation. If the server does not answer, the daemon does not start."""
+    try:
+        runs = await operations.list_unfinished_runs()
+        return [(each, await operations.get_run_handle(each).fetch_history()) for each in runs]
+    except RPCError as error:
+        raise build_refused_error(operations.settings, get_server_address(operations.settings), error) from error
+
+
+async def find_replay_difference(workflows: tuple[type, ...], history: WorkflowHistory) -> str:
+    """Return the difference between this code and the history; empty if there is none, or no decision yet."""
+    if not any(event.event_type == BEGUN_EVENT for event in history.events):
+        return ""
+    replayer = Replayer(
+        workflows=workflows,
+        data_converter=DATA_CONVERTER,
+        workflow_runner=WORKFLOW_SANDBOX,
+        interceptors=[AdmissionInterceptor()],
+        runtime=get_silent_runtime(),
+    )
+    result = await replayer.replay_workflow(history, raise_on_replay_failure=False)
+    if result.replay_failure is None:
+        return ""
+    message = " ".join(str(result.replay_failure).split())
+    match = REPLAY_ERROR.search(message)
+    return match[1] if match else message
+
+
+def format_incompatible_operation(run: OperationRun, difference: str) -> str:
+    starter = f"Quorate {run.version}" if run.version else "another version"
+    starter = f"another build of {starter}" if run.version == get_version() else starter
+    subject = f"{run.operation or run.workflow_id} on {run.cluster or 'an unknown cluster'}"
+    return f"Quorate {get_version()} cannot continue {subject}, which {starter} started: {difference}"
+
+
+def advise_old_version(operations: OperationsClient, run: OperationRun) -> Advice:
+    condition = f"with Quorate {run.version}" if run.version else "with the version that started it"
+    return operations.settings.advise("up --detach", comment=f"{condition}, until it has ended")

@@ -11,10 +11,9 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from worker.daemon.monitoring.pacing import get_pacing
 from worker.inventory_file import Settings
-from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.operations_client import OperationsClient
-from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
+from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT, query_few_at_once
 from worker.service.schedules.schedule_status import (
     describe_schedule,
     get_next_run,

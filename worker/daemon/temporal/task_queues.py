@@ -1,41 +1,39 @@
 """The Temporal workers of the daemon: the queue that each polls, and how much each runs at once."""
 
+import asyncio
 import threading
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass, field
 from datetime import timedelta
 from functools import cached_property, partial
+from types import TracebackType
 from typing import Any
 
 from temporalio.client import Client
 from temporalio.worker import Interceptor, PollerBehaviorSimpleMaximum, Worker
 
 from activities.adapters.local.audit_files import FileJournals
-from activities.backup.preflight import BEAT_S, PreflightActivities
-from activities.engine.chain_heads import ChainHeads
-from activities.engine.error_mapping import ErrorInterceptor
-from activities.engine.heartbeats import HeartbeatInterceptor
+from activities.backup.scheduled_run import BEAT_S, PreflightActivities
+from activities.engine.interceptors import ErrorInterceptor, HeartbeatInterceptor, StepCounter
 from activities.engine.registration import Activities
-from activities.engine.step_counter import StepCounter
 from activities.engine.unsent_objects import UnsentSender
+from activities.engine.worker_audit import ChainHeads
 from activities.links import MeasuredLinks
-from quorate.schedule.temporal_names import ServerNames
+from quorate.engine.temporal_names import ServerNames
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.monitoring.pacing import DEFAULT_PACING, Pacing, get_pacing
 from worker.daemon.monitoring.periodic_checks import PeriodicCheck, start_thread
 from worker.daemon.process.task_threads import ThreadPerTask
 from worker.daemon.temporal.admission import AdmissionActivity
+from worker.daemon.temporal.answers import PlanAnswerActivity, RehearsalActivity
 from worker.daemon.temporal.namespace import build_worker_identity
-from worker.daemon.temporal.plan_answers import PlanAnswerActivity
 from worker.daemon.temporal.registry import (
     BACKUP_WORKFLOWS,
     WORKFLOWS,
     list_step_activities,
     list_stream_activities,
 )
-from worker.daemon.temporal.rehearsal_answers import RehearsalActivity
-from worker.daemon.temporal.worker_group import OwnLoopWorker, WorkerGroup
 from worker.runtime.namespace_ownership import NamespaceOwnership
 from worker.runtime.temporal_connection import order_search_attributes
 from worker.runtime.wiring import Wiring
@@ -183,3 +181,61 @@ class NodeWiring(Wiring):
     @cached_property
     def unsent_sender(self) -> UnsentSender:
         return self.main_wiring.unsent_sender
+
+
+# Run the daemon's Temporal workers: each can have an event loop of its own, and all stop at the same time.
+
+
+class WorkerGroup(AbstractAsyncContextManager[None]):
+    """Workers that start one after another and stop together, because each may take its whole grace period."""
+
+    def __init__(self, workers: Sequence[AbstractAsyncContextManager[Any]]) -> None:
+        self.workers = workers
+
+    async def __aenter__(self) -> None:
+        for worker in self.workers:
+            await worker.__aenter__()
+
+    async def __aexit__(
+        self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        exits = (worker.__aexit__(error_type, error, traceback) for worker in self.workers)
+        results = await asyncio.gather(*exits, return_exceptions=True)
+        if failure := next((each for each in results if isinstance(each, BaseException)), None):
+            raise failure
+
+
+class OwnLoopWorker(AbstractAsyncContextManager[None]):
+    """A worker in a thread with an event loop of its own, so that other work does not delay its tasks.
+
+    As with `async with worker`, a fatal error of the worker cancels the task that entered it, and is raised at the
+    end.
+    """
+
+    def __init__(self, worker: Worker, name: str) -> None:
+        self.worker = worker
+        self.loop = asyncio.new_event_loop()
+        self.thread = threading.Thread(target=self.loop.run_forever, name=name, daemon=True)
+        self.is_ending = False
+
+    async def __aenter__(self) -> None:
+        self.thread.start()
+        self.owner_task = asyncio.current_task()
+        self.run_future = asyncio.wrap_future(asyncio.run_coroutine_threadsafe(self.worker.run(), self.loop))
+        self.run_future.add_done_callback(self._cancel_after_failure)
+
+    async def __aexit__(
+        self, error_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        self.is_ending = True
+        try:
+            await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(self.worker.shutdown(), self.loop))
+            await self.run_future
+        finally:
+            self.loop.call_soon_threadsafe(self.loop.stop)
+            await asyncio.to_thread(self.thread.join)
+            self.loop.close()
+
+    def _cancel_after_failure(self, _run_future: asyncio.Future[None]) -> None:
+        if not self.is_ending and self.owner_task:
+            self.owner_task.cancel()

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from quorate.advice import Advice
-from quorate.runbook_table import NODE_COMMANDS
+from quorate.common.advice import Advice
+from quorate.runbooks.table import NODE_COMMANDS
 
 # A test compares this with the command line, which the console cannot import.
 COMMANDS_WITH_ACTOR = frozenset(

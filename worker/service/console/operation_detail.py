@@ -11,10 +11,10 @@ from temporalio.client import WorkflowQueryFailedError
 from temporalio.service import RPCError
 
 from quorate.engine.plan import Plan
-from quorate.runbook import Outcome
-from quorate.runbook_table import get_lock, get_operation_kind
+from quorate.runbooks.row import Outcome
+from quorate.runbooks.table import get_lock, get_operation_kind
 from worker.runtime.operations_client import STATUS_TIMEOUT, OperationRun, OperationsClient, OperationStatus
-from worker.service.health.fleet import Fleet
+from worker.service.diagnosis.fleet import Fleet
 from worker.service.operations.operations_list import read_time_span
 from worker.service.records.report_input import get_record_cluster
 from worker.state.operation_record import OperationRecord, parse_start_time, read_plan

@@ -4,15 +4,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 
-from quorate.errors import BadInput, StillRunning
+from quorate.common.errors import BadInput, StillRunning
+from quorate.common.operation_ids import format_operation_id
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metrics import RunOutcome
-from quorate.operation_ids import format_operation_id
 from quorate.report.objectives import judge_outcome
-from quorate.report.recovery_months import MeasuredRecovery
-from quorate.runbook import Judgement
-from quorate.runbook_table import FREQUENT_KINDS, get_operation_abilities, get_operation_kind
-from worker.service.health.fleet import Fleet
+from quorate.report.trends import MeasuredRecovery
+from quorate.runbooks.row import Judgement
+from quorate.runbooks.table import FREQUENT_KINDS, get_operation_abilities, get_operation_kind
+from worker.service.diagnosis.fleet import Fleet
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.records.report_input import sort_newest_first
 from worker.state.operation_record import parse_turn

@@ -5,14 +5,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from quorate.advice import advise
+from quorate.common.advice import advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.membership import select_members
 from quorate.inventory.distributions import describe_distribution_support
 from worker.runtime.wiring import Wiring
+from worker.service.diagnosis.cluster_health import shorten_timeouts, survey_cluster
 from worker.service.doctor.check import DoctorCheck, build_warning
 from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
-from worker.service.health.cluster_health import shorten_timeouts, survey_cluster
 
 CLUSTERS_MAX = 10  # a person waits for the answer
 

@@ -5,16 +5,28 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from activities.durable_files import make_private_directory
-from quorate.advice import Advice, advise, decode_advice
-from quorate.errors import BadInput, NoDaemon, QuorateError, StillRunning, list_error_kinds
+from quorate.common.advice import Advice, advise, decode_advice
+from quorate.common.errors import BadInput, NoDaemon, QuorateError, StillRunning, list_error_kinds
 from worker.inventory_file import Settings
 from worker.runtime.boot_unit import find_boot_unit, get_config_path
-from worker.runtime.daemon_status import get_log_path, is_daemon_ready, is_daemon_running, is_standby
-from worker.runtime.first_backup_status import RUNNING, FirstBackup, read_first_backups
+from worker.runtime.daemon_status import (
+    RUNNING,
+    FirstBackup,
+    get_log_path,
+    is_daemon_ready,
+    is_daemon_running,
+    is_standby,
+    read_first_backups,
+)
+
+if TYPE_CHECKING:
+    from worker.runtime.wiring import Wiring
+
 
 START_S = 60.0
 FIRST_BACKUP_S = 60.0
@@ -127,3 +139,45 @@ def wait_for_first_backups(settings: Settings, announce: Callable[[str], None]) 
     except KeyboardInterrupt:
         announce("The daemon continues in the background.")
     return backups
+
+
+# Find the clusters that the daemon is to protect, but of which no backup counts.
+
+CLUSTERS_MAX, ANSWER_S = 10, 30.0  # a person waits for the answer
+
+
+def find_missing_backups(
+    settings: Settings, build_wiring: Callable[[], Wiring], first_backups: Sequence[FirstBackup]
+) -> dict[str, str]:
+    """Return a sentence for each cluster with scheduled backups that is not known to have one that counts.
+
+    The stores of a large fleet are not read. There, only the first backups tell.
+    """
+    clusters = settings.inventory.clusters
+    names = [name for name, cluster in clusters.items() if cluster.backup.schedule]
+    if not names or len(names) > CLUSTERS_MAX:
+        return {each.cluster: describe_missing_backup(each.cluster) for each in first_backups if not each.snapshot}
+    from activities.cluster.queries import ask_all  # these load the adapters
+    from worker.service.backup.lookup import find_discount_reasons
+
+    wiring = build_wiring()
+
+    def has_backup(name: str) -> bool:
+        """The new machines of a lost site have the backups of the cluster that they replace."""
+        owners = (name, clusters[name].backup.restore_from)
+        for owner in filter(None, owners):
+            index = wiring.read_joined_index(settings.get_store(name), owner)
+            discounted = find_discount_reasons(wiring, name, index)
+            if any(each.counts and each.id not in discounted for each in index.manifests):
+                return True
+        return False
+
+    return {
+        name: describe_missing_backup(name) if answer is False else f"the backups of {name} are unknown: {answer}"
+        for name, answer in ask_all(names, has_backup, ANSWER_S).items()
+        if answer is not True
+    }
+
+
+def describe_missing_backup(cluster: str) -> str:
+    return f"{cluster} has no backup that counts"

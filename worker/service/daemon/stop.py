@@ -1,21 +1,31 @@
-"""Find the daemon, also by an invalid inventory, and stop it."""
+"""Stop the daemon, or ask it to put its inventory in force."""
 
 import asyncio
 import os
+import secrets
 import signal
 import time
 from collections.abc import Callable
 from pathlib import Path
 
-from quorate.advice import Advice
-from quorate.errors import BadInput, QuorateError, StillRunning
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput, NoDaemon, QuorateError, StillRunning
 from worker.inventory_file import Settings, find_inventory_path, salvage_settings
 from worker.runtime import daemon_status, temporal_server
 from worker.runtime.boot_unit import find_boot_unit
+from worker.runtime.daemon_status import get_log_path, is_daemon_running
+from worker.runtime.inventory_status import (
+    InventoryStatus,
+    ReloadRequest,
+    read_inventory_status,
+    write_reload_request,
+)
 from worker.service.server_query import query_server
 from worker.service.settings import open_settings
 from worker.service.threads import start_thread
 from worker.state.state_directory import enter_state_directory
+
+# Find the daemon, also by an invalid inventory, and stop it.
 
 STOP_S = 60.0  # three times the time that the daemon gives its steps
 STOP_WITHOUT_SERVER_S = 20.0  # if no server can receive the result of a step
@@ -123,3 +133,43 @@ def clean_up_daemon(settings: Settings) -> None:
     (settings.state / daemon_status.STATUS_FILE).unlink(missing_ok=True)
     if server := temporal_server.read_last_server(settings.state):
         temporal_server.stop_server(server)
+
+
+# Ask the daemon to put its inventory file in force, and wait for the answer.
+
+ANSWER_S = 60.0
+
+
+def request_reload(settings: Settings, actor: str) -> InventoryStatus:
+    """Leave a request in the state directory and wait for the answer."""
+    request, deadline = ReloadRequest(secrets.token_hex(8), actor), time.monotonic() + ANSWER_S
+    is_sent = False
+    while time.monotonic() < deadline:
+        if not is_daemon_running(settings):
+            raise NoDaemon(
+                f"no daemon runs for {settings.state} on this machine; a daemon reads the inventory when it starts",
+                next=advise("up", "--detach"),
+            )
+        status = read_inventory_status(settings.state)
+        if status and status.request == request.id:
+            return status
+        if status and not is_sent:
+            try:
+                write_reload_request(settings.state, request)
+            except OSError as error:
+                raise NoDaemon(
+                    f"the request cannot be written to {settings.state}: {error.strerror}",
+                    next=Advice(f"df -h {settings.state}"),
+                ) from error
+            is_sent = True
+        time.sleep(0.05)
+    raise StillRunning(
+        f"the daemon has not answered within {ANSWER_S:.0f} s",
+        next=Advice(f"tail {get_log_path(settings)}"),
+    )
+
+
+def check_reload_succeeded(status: InventoryStatus) -> None:
+    """Raise BadInput if the daemon could not read the file, or could not follow it."""
+    if status.error:
+        raise BadInput(status.problem, next=advise(f"--config {status.config} config validate"))

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.errors import QuorateError
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.errors import QuorateError
 from quorate.remote.command import Node, format_ssh_command
 from worker.service.exit_codes import UNREACHABLE
 

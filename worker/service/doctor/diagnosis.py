@@ -5,12 +5,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.common.advice import NO_ADVICE, Advice, advise
 from worker.runtime.wiring import Wiring
+from worker.service.diagnosis.fresh_overview import build_overview, read_server_state, survey_clusters
+from worker.service.diagnosis.overview import Overview, advise_next
 from worker.service.doctor.check import DoctorCheck
-from worker.service.health.fresh_overview import build_overview, read_server_state, survey_clusters
-from worker.service.health.next_command import advise_next
-from worker.service.health.overview import Overview
 from worker.service.server_query import ignore
 from worker.service.threads import start_thread
 

@@ -4,15 +4,16 @@ import asyncio
 import os
 
 from activities.path_checks import is_directory, path_exists
-from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.errors import QuorateError
-from quorate.text.quantities import format_size
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.errors import QuorateError
+from quorate.common.quantities import format_size
 from worker.inventory_file import Settings
-from worker.runtime import daemon_status, server_access, temporal_server
+from worker.runtime import daemon_status, temporal_server
+from worker.runtime import temporal_server as server_access
 from worker.runtime.health_file import read_daemon_obstacles
 from worker.service.doctor.check import DoctorCheck, build_failure, build_warning, run_check
 from worker.service.server_query import query_server_or_none
-from worker.state import state_disk
+from worker.state import state_directory
 from worker.state.state_directory import is_open_to_others
 
 
@@ -119,10 +120,10 @@ def check_state_directory(settings: Settings) -> DoctorCheck:
             evidence=message,
             advice=Advice(f"chmod 0700 {directory}", comment="or set another state_dir"),
         )
-    free_bytes = state_disk.get_free_bytes(directory)
-    ok = free_bytes >= state_disk.LOW_BYTES
+    free_bytes = state_directory.get_free_bytes(directory)
+    ok = free_bytes >= state_directory.LOW_BYTES
     message = (
-        state_disk.explain_full_disk(directory)
+        state_directory.explain_full_disk(directory)
         or f"{format_size(free_bytes)} free for the audit trail and the embedded Temporal server"
     )
     return DoctorCheck(
@@ -130,7 +131,7 @@ def check_state_directory(settings: Settings) -> DoctorCheck:
         str(directory),
         ok=ok,
         evidence=message,
-        advice=NO_ADVICE if ok else state_disk.advise_freeing_disk(directory),
+        advice=NO_ADVICE if ok else state_directory.advise_freeing_disk(directory),
     )
 
 

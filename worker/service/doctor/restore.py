@@ -4,17 +4,18 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from activities.streams.checksums import verify_sha256
-from activities.streams.compression import decompress_zstd
-from quorate.advice import advise
+from activities.streams.codecs import decompress_zstd
 from quorate.cluster.state import ClusterState
+from quorate.common.advice import advise
+from quorate.common.errors import QuorateError, Refusal
+from quorate.common.quantities import format_size
 from quorate.engine.operation import OperationRequest
 from quorate.engine.options import RestoreOptions
 from quorate.engine.plan import Gate
-from quorate.errors import QuorateError, Refusal
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import is_inside
+from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState
-from quorate.node.facts.stored_tool import StoredTool
 from quorate.node.programs.restore_tool import (
     RestoreTool,
     advise_fetch,
@@ -26,9 +27,8 @@ from quorate.node.programs.sample_restore import SAMPLE_RESTORE_BYTES, build_sam
 from quorate.node.programs.temporary_etcd import can_use_sent_etcd
 from quorate.remote.command import Node
 from quorate.remote.disk_sync import get_parent
+from quorate.restore.distributions import UNTRIED_GATE, list_untried_gates
 from quorate.restore.gates import get_newest_version
-from quorate.restore.untried_distributions import UNTRIED_GATE, list_untried_gates
-from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, build_failure, build_warning
 

@@ -1,16 +1,20 @@
 """Which checks `quorate doctor` runs, and in which order it reports them."""
 
 import asyncio
+import hashlib
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 
+from pydantic import TypeAdapter
+
 from activities.cluster.survey import get_running_version
-from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.backup.untrusted_backups import format_trust_line
+from quorate.backup.signatures import format_trust_line
+from quorate.common.advice import NO_ADVICE, Advice, advise
 from quorate.diagnosis.refused_advice import replace_refused_advice
+from quorate.engine.plan_query import RehearsalQuery
 from quorate.inventory.machines import Member
 from quorate.inventory.mistakes import format_path
 from quorate.inventory.models import WITHOUT_SSH_PAGE, Cluster
@@ -18,30 +22,30 @@ from quorate.inventory.same_cluster import describe_shared_ids
 from quorate.remote.command import JUMP_HOST_PREFIX, build_node, list_machines
 from worker.inventory_file import Settings
 from worker.key_checks import check_encryption, check_signing_key
+from worker.runtime.daemon_status import is_daemon_running
 from worker.runtime.inventory_status import find_inventory_findings
 from worker.runtime.wiring import Wiring
-from worker.service.doctor.change_log import check_change_log
 from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
-from worker.service.doctor.credentials import check_certificates
-from worker.service.doctor.daemon_rehearsal import ClusterChecks, DaemonRehearsals
+from worker.service.doctor.credentials import check_api_machine, check_certificates
 from worker.service.doctor.diagnosis import check_usable, choose_next_command, diagnose_clusters
-from worker.service.doctor.kubernetes import check_api_machine
-from worker.service.doctor.link import check_link
 from worker.service.doctor.machine import check_own_machine
-from worker.service.doctor.node import check_etcd, check_jump_host, check_node
+from worker.service.doctor.node import check_etcd, check_jump_host, check_link, check_node
 from worker.service.doctor.protection import (
+    check_change_log,
     check_key_files,
     check_other_signers,
     check_protection,
+    check_server_bundle,
+    check_site_endpoint,
+    check_site_loss,
+    check_unattended,
     warn_of_no_encryption,
 )
 from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
 from worker.service.doctor.sandbox import check_sandbox
-from worker.service.doctor.site_loss import check_server_bundle, check_site_endpoint, check_site_loss
 from worker.service.doctor.store import NO_LOCK, check_sas_end, check_store
-from worker.service.doctor.unattended import check_unattended
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
-from worker.service.schedules.drill_schedules import find_drill_mistakes
+from worker.service.schedules.wanted_schedules import find_drill_mistakes
 from worker.service.threads import start_thread
 
 # A failed check of a node has said what these gates would say again.
@@ -224,3 +228,59 @@ def check_machines(wiring: Wiring, name: str, cluster: Cluster, cluster_ids: dic
             advise_editing_inventory(f"correct `sandbox` of {name}"),
         )
         yield run_check("sandbox", subject, lambda: check_sandbox(wiring, name, sandbox, version), remedy)
+
+
+# Let a running daemon check a cluster, because its account and its environment count.
+
+QUERIES_MAX = 8  # at a time, so that the steps of a restore still find free slots
+CHECKS_EDITION = "2"  # raise it with a check that an upgrade needs, so that an older daemon leaves it to the command
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterChecks:
+    checks: tuple[DoctorCheck, ...]
+    cluster_id: str
+
+
+CHECKS_ADAPTER = TypeAdapter(ClusterChecks)
+
+
+def digest_cluster_settings(settings: Settings, name: str) -> str:
+    cluster = settings.get_cluster(name)
+    parts = (cluster, *(settings.get_store(name, each) for each in cluster.backup.stores))
+    return hashlib.sha256("".join((CHECKS_EDITION, *(each.model_dump_json() for each in parts))).encode()).hexdigest()
+
+
+@dataclass(slots=True)
+class DaemonRehearsals:
+    """The queries of one command."""
+
+    settings: Settings
+    timeout_s: float
+    slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(QUERIES_MAX))
+    answers: dict[str, str | None] = field(default_factory=dict)  # by cluster
+
+    async def fetch_checks(self, name: str) -> ClusterChecks | None:
+        """Return the daemon's checks; None if the command has to do them itself."""
+        if not (self.settings.inventory.temporal.address or is_daemon_running(self.settings)):
+            return None
+        from worker.service.operations.daemon_query import fetch_daemon_rehearsal  # loads Temporal's client
+
+        query = RehearsalQuery(name, digest_cluster_settings(self.settings, name), self.timeout_s)
+        async with self.slots:
+            is_silent = set(self.answers.values()) == {None}
+            answer = self.answers[name] = None if is_silent else await fetch_daemon_rehearsal(self.settings, query)
+        return CHECKS_ADAPTER.validate_json(answer) if answer else None
+
+    def describe_rehearsal(self, name: str) -> Iterator[DoctorCheck]:
+        """Say who has done the checks, if there may be a daemon."""
+        if answer := self.answers.get(name):
+            evidence = "the daemon has done the checks below, with its account and its environment"
+            yield DoctorCheck("rehearsal", name, ok=True, evidence=evidence)
+        elif name in self.answers:
+            reason = (
+                "no daemon has answered"
+                if answer is None
+                else "the daemon has another version, or other settings of this cluster"
+            )
+            yield build_warning("rehearsal", name, f"{reason}, so the checks below hold only for this command")

@@ -3,32 +3,36 @@
 from dataclasses import dataclass
 from functools import cached_property
 
-from activities.backup.image_program_upload import SURVEY_S, survey_images
+from activities.backup.program_upload import SURVEY_S, survey_images
 from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_programs import find_release_program, require_sandbox_programs
-from quorate.backup.image_programs import (
+from quorate.backup.programs import (
     API_SERVER,
     ETCD,
     RESTORE_TOOL,
     ImageProgram,
     ProgramRecord,
     WantedProgram,
+    choose_stored_tool,
     read_program_records,
 )
-from quorate.backup.pod_sources import PodSource, list_pod_sources
-from quorate.backup.restore_tools import choose_stored_tool
-from quorate.errors import CommandFailed, QuorateError, Refusal
+from quorate.backup.request import PodSource, list_pod_sources
+from quorate.common.errors import CommandFailed, QuorateError, Refusal
+from quorate.common.quantities import format_size
+from quorate.drill.prove import build_prove_request
+from quorate.drill.sandbox.api_server import parse_kubernetes_version
+from quorate.drill.sandbox.etcd_server import (
+    build_sandbox_node,
+    build_version_command,
+    check_etcd_version,
+    name_sandbox,
+)
+from quorate.drill.sandbox.member_choice import describe_placement
 from quorate.etcd.members import EtcdStatus, get_minor_version
 from quorate.inventory.machines import Sandbox
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.sudo_log import build_sudo_log_refusal
-from quorate.runbooks.prove import build_prove_request
-from quorate.sandbox.api_server import parse_kubernetes_version
-from quorate.sandbox.etcd_server import build_sandbox_node, build_version_command, check_etcd_version
-from quorate.sandbox.member_choice import describe_placement
-from quorate.sandbox.wording import name_sandbox
-from quorate.text.quantities import format_size
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import WarningText
 

@@ -6,17 +6,17 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from activities.adapters.stores.variables import describe_store_variables
+from activities.adapters.stores.environment import describe_store_variables
 from activities.backup.store_rehearsal import open_rehearsal
-from quorate.advice import advise
-from quorate.errors import QuorateError
+from quorate.common.advice import advise
+from quorate.common.errors import QuorateError
+from quorate.common.times import format_utc_minute
 from quorate.inventory.backup_policy import Backup
 from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, ObjectStores
-from quorate.text.times import format_utc_minute
 from worker.runtime.credential_expiry import read_sas_end
-from worker.runtime.rehearsal_wiring import build_rehearsal_services
+from worker.runtime.small_wirings import build_rehearsal_services
 from worker.service.doctor.check import (
     DoctorCheck,
     WarningText,

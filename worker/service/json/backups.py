@@ -8,8 +8,8 @@ from worker.service.answer import Answer
 from worker.service.json.results import ResultAnswer
 
 if TYPE_CHECKING:
-    from worker.service.backups.listing import BackupList
-    from worker.service.backups.prune import PrunePreview
+    from worker.service.backup.listing import BackupList
+    from worker.service.backup.retention import PrunePreview
 
 
 class BackupAnswer(ResultAnswer, heading="quorate backup"):

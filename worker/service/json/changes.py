@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from quorate.advice import Advice
-from quorate.continuous.actions import Action, list_actions
-from quorate.continuous.bursts import Burst
+from quorate.common.advice import Advice
+from quorate.continuous.bursts import Action, Burst, list_actions
 from quorate.continuous.object_keys import decode_key, name_key
 from worker.service.answer import Answer
 from worker.service.changes import ChangeList

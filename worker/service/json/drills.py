@@ -10,7 +10,7 @@ from worker.service.json.results import ResultAnswer
 
 if TYPE_CHECKING:
     from quorate.drill.coverage import DrillCoverage
-    from quorate.scenario.fields import Scenario
+    from quorate.drill.scenario import Scenario
 
 
 class DrillClockAnswer(Answer):

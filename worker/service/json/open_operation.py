@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice
-from quorate.text.times import format_iso_time
+from quorate.common.advice import Advice
+from quorate.common.times import format_iso_time
 from worker.service.answer import ABSENT, Answer, to_json_value
 from worker.service.operations.open_operation import advise_approval, find_running_step, get_awaited_answer
 

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from quorate.runbook_table import get_operation_kind
-from quorate.text.times import format_iso_time
+from quorate.common.times import format_iso_time
+from quorate.runbooks.table import get_operation_kind
 from worker.service.answer import ABSENT, Answer
 from worker.service.json.open_operation import RunningOperation, build_running_operation
 from worker.service.operations.operations_list import OperationList, read_time_span

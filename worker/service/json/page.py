@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from worker.service.answer import Answer
-from worker.service.page_index import PageIndex, get_page_name
+from worker.service.pages import PageIndex, get_page_name
 
 
 class PageAnswer(Answer, heading="quorate page"):

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.engine.member_scans import describe_scans
+from quorate.engine.gates import describe_scans
 from quorate.engine.plan import Plan
 from worker.service.answer import ABSENT, Answer
 from worker.service.operations.plans import list_step_hosts

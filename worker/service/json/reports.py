@@ -5,10 +5,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from quorate.common.ssh_signatures import format_fingerprint
 from quorate.report.document import ComparedOperation
 from quorate.report.seal import SealedReport
 from quorate.report.trends import OperationTrend
-from quorate.ssh_signatures import format_fingerprint
 from worker.service.answer import Answer
 from worker.service.records.reports import ClusterTrends
 

@@ -3,15 +3,15 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import AdviceFormat, decode_advice
-from quorate.runbook_table import get_result_runbook, get_runbook
+from quorate.common.advice import AdviceFormat, decode_advice
+from quorate.runbooks.table import get_result_runbook, get_runbook
 from worker.service.answer import ABSENT, Answer, ErrorAnswer, to_json_value
 from worker.service.json.open_operation import StepAnswer
 from worker.service.records.results import advise_after_failure, is_operation_result, is_restore
 from worker.service.shared_answers import MomentAnswer, build_moment_answer
 
 if TYPE_CHECKING:
-    from quorate.runbook import RunbookResult
+    from quorate.runbooks.row import RunbookResult
     from worker.service.json.plans import AdoptedPlanAnswer, GateAnswer, PlanAnswer
 
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Sequence
 
-from quorate.advice import Advice
-from quorate.text.times import format_iso_time
+from quorate.common.advice import Advice
+from quorate.common.times import format_iso_time
 from worker.service.answer import Answer
 from worker.service.schedules.schedule_actions import ScheduleEntry
 from worker.service.schedules.schedule_status import ScheduleRun

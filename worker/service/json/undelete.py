@@ -4,11 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
-from quorate.advice import AdviceFormat
+from quorate.common.advice import AdviceFormat
 from quorate.engine.plan import Plan
-from quorate.engine.reversion import Reversion, RevertedItems
-from quorate.engine.undeletion import UndeletedObjects, Untouched
-from quorate.runbooks.undelete import UNCHANGED, get_source_revision
+from quorate.engine.undeletion import Reversion, RevertedItems, UndeletedObjects, Untouched
+from quorate.undelete.runbook import UNCHANGED, get_source_revision
 from worker.service.answer import ABSENT, to_json_value
 from worker.service.json.plans import PlanAnswer, build_dry_run_plan
 from worker.service.json.results import ChangeAnswer, format_mending_commands

@@ -4,9 +4,9 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
-from quorate.errors import QuorateError
-from quorate.runbook import RunbookResult
-from quorate.runbook_table import get_result_runbook, list_runbook_names
+from quorate.common.errors import QuorateError
+from quorate.runbooks.row import RunbookResult
+from quorate.runbooks.table import get_result_runbook, list_runbook_names
 from worker.service.settings import read_settings
 from worker.service.threads import start_thread
 
@@ -66,8 +66,8 @@ def delete_removed_members(plan: Plan, settings: Settings) -> tuple[str, ...]:
     """Take removed members out of the inventory, since a restore would bring them back. Return what to report."""
     # As above, only the end of a member change needs these.
     from activities.adapters.local.credential_files import LocalCredentialFiles
-    from quorate.inventory.member_removal import remove_members
-    from quorate.runbooks.scale import REMOVE_STEP
+    from quorate.inventory.writer import remove_members
+    from quorate.rolling.scale import REMOVE_STEP
     from worker.inventory_file import parse_edited_inventory
 
     cluster, files = plan.chosen.cluster, LocalCredentialFiles()

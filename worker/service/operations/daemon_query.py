@@ -13,7 +13,8 @@ from typing import Any
 from temporalio.client import WorkflowFailureError, WorkflowHandle
 from temporalio.service import RPCError
 
-from quorate.advice import decode_advice
+from quorate.common.advice import decode_advice
+from quorate.common.errors import QuorateError, list_error_kinds
 from quorate.engine.plan import Plan
 from quorate.engine.plan_query import (
     QUERY_TIMEOUT,
@@ -23,7 +24,6 @@ from quorate.engine.plan_query import (
     PlanQuery,
     RehearsalQuery,
 )
-from quorate.errors import QuorateError, list_error_kinds
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import POLL_S, OperationsClient, connect_client
 from worker.runtime.temporal_connection import DATA_CONVERTER

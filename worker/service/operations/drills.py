@@ -6,10 +6,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from quorate.advice import advise
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput
 from quorate.drill.coverage import DrillCoverage
-from quorate.errors import BadInput
-from quorate.scenario.fields import Scenario
+from quorate.drill.scenario import Scenario
 from worker.inventory_file import Settings
 from worker.scenarios import find_scenario, list_shipped_scenarios, read_scenario, require_own_name
 from worker.service.inputs import make_operation_id
@@ -17,7 +17,7 @@ from worker.service.records.operation_history import read_drill_coverage
 from worker.service.requester import check_confirmed_name
 
 if TYPE_CHECKING:
-    from quorate.runbooks.drill import DrillRequest
+    from quorate.drill.runbook import DrillRequest
 
 
 def prepare_drill(

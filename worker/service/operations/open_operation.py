@@ -6,12 +6,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.advice import NO_ADVICE, Advice, advise
+from quorate.common.advice import NO_ADVICE, Advice, advise
 from quorate.engine.procedure import load_procedure
 
 if TYPE_CHECKING:
+    from quorate.common.ssh_signatures import Signer
     from quorate.engine.operation import AwaitedApproval, Hold
-    from quorate.ssh_signatures import Signer
     from worker.runtime.operation_status import ActivityStatus
     from worker.runtime.operations_client import OperationStatus
 

@@ -9,19 +9,18 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from quorate.audit import find_requester
-from quorate.errors import NoDaemon, QuorateError
-from quorate.runbook_table import get_abilities, get_operation_kind
+from quorate.common.audit import find_requester
+from quorate.common.errors import NoDaemon, QuorateError
+from quorate.runbooks.table import get_abilities, get_operation_kind
 from worker.runtime.run_index import list_runs_if_idle
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.records.record_lookup import find_last_ended, read_local_record
 from worker.service.records.results import is_done_by_command, read_recorded_result
 from worker.service.server_query import ignore, list_open_operations, query_server, query_server_or_none
-from worker.state.operation_record import OperationRecord, parse_start_time
-from worker.state.record_names import list_record_names
+from worker.state.operation_record import OperationRecord, list_record_names, parse_start_time
 
 if TYPE_CHECKING:
-    from quorate.runbook import RunbookResult
+    from quorate.runbooks.row import RunbookResult
     from worker.inventory_file import Settings, UnparsedSettings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 

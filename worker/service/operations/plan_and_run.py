@@ -5,16 +5,16 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import advise
-from quorate.engine.exposed_secrets import name_exposed_secrets
+from quorate.common.advice import advise
+from quorate.common.errors import Busy, QuorateError
+from quorate.engine.gates import name_exposed_secrets
 from quorate.engine.operation import AdoptedOperation, OperationRequest
 from quorate.engine.options import TidyOptions
 from quorate.engine.plan import Plan
 from quorate.engine.plan_query import PlanQuery
-from quorate.errors import Busy, QuorateError
-from quorate.restore.untried_distributions import add_untried_gate
-from quorate.runbook import RunbookResult
-from quorate.runbook_table import get_runbook
+from quorate.restore.distributions import add_untried_gate
+from quorate.runbooks.row import RunbookResult
+from quorate.runbooks.table import get_runbook
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 from worker.service.operations.changed_members import complete_member_change
@@ -25,7 +25,7 @@ from worker.service.settings import gc_disabled
 from worker.service.threads import start_thread
 
 if TYPE_CHECKING:
-    from activities.cluster.plan_activities import TidySurvey
+    from activities.planning import TidySurvey
     from worker.runtime.wiring import Wiring
 
 
@@ -108,7 +108,7 @@ def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> 
 
 def find_adoptable_operation(wiring: Wiring, cluster: str) -> AdoptedOperation:
     """Read from the nodes which operation has claimed them, and where it has stopped."""
-    from quorate.runbooks.adopt import find_adoption_point  # other operations load only their own runbook
+    from quorate.restore.adopt import find_adoption_point  # other operations load only their own runbook
 
     return find_adoption_point(wiring.claim_scan.found(cluster, wiring.settings.get_cluster(cluster)), cluster)
 

@@ -4,20 +4,20 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from quorate.advice import PROGRAM, Advice, AdviceFormat, advise
 from quorate.cluster.late_answers import advise_longer_look
-from quorate.diagnosis.snapshot_files import advise_own_file
+from quorate.common.advice import PROGRAM, Advice, AdviceFormat, advise
+from quorate.diagnosis.recovery_sources import advise_own_file
 from quorate.engine.plan import Gate, Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_input import NodeStepInput
 from quorate.node.programs.restore_tool import advise_fetch
+from quorate.restore.longer_look import LONGER_LOOK_OPTION
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
-from quorate.runbooks.longer_look import LONGER_LOOK_OPTION
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE
 from worker.service.operations.sandbox_advice import REHEARSAL_GATE
 
 if TYPE_CHECKING:
-    from quorate.runbooks.tidy import LeftoverDecision
+    from quorate.restore.tidy import LeftoverDecision
 
 ILL_CLUSTER_GATES = frozenset(
     {"no-quorum", "mixed-ids", "impostor", "corrupt", "members-differ", "learner", "member-down", "nospace"}

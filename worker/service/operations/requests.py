@@ -7,9 +7,10 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from quorate.advice import advise
 from quorate.backup.catalogue import LATEST
 from quorate.backup.request import build_backup_request
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput
 from quorate.continuous.moment_choice import MomentChoice
 from quorate.diagnosis.finding import Remedy
 from quorate.engine.operation import AdoptedOperation, OperationRequest, build_operation_request
@@ -28,15 +29,14 @@ from quorate.engine.options import (
 )
 from quorate.engine.plan import Plan
 from quorate.engine.procedure import load_procedure
-from quorate.errors import BadInput
 from quorate.inventory.machines import Authority
 from quorate.inventory.models import Cluster
-from quorate.inventory.remedy_policy import FaultKind
+from quorate.inventory.policies import FaultKind
 from quorate.node.facts.certificates import normalize_address
 from quorate.node.supervision.supervised_processes import (
     get_etcd_process,
 )
-from quorate.runbook_table import get_runbook
+from quorate.runbooks.table import get_runbook
 from worker.inventory_file import Settings
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.requester import Requester, check_break_glass, check_gates
@@ -83,7 +83,7 @@ def list_gate_ids(runbook: str, cluster: str, options: Options) -> tuple[str, ..
     """List the gates that `--override-gate` knows. A restore onto new machines has some of its own."""
     gate_ids = load_procedure(get_runbook(runbook)).gates
     if isinstance(options, RestoreOptions) and options.get_other_cluster(cluster):
-        from quorate.site.gates import SITE_GATE_IDS  # other commands load only their own runbook
+        from quorate.restore.site.gates import SITE_GATE_IDS  # other commands load only their own runbook
 
         return tuple(dict.fromkeys((*gate_ids, *SITE_GATE_IDS)))
     return gate_ids

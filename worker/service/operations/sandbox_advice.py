@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput
 from quorate.diagnosis.advisor import find_restored_cluster
-from quorate.errors import BadInput
 
 if TYPE_CHECKING:
     from quorate.inventory.models import Inventory
@@ -31,7 +31,7 @@ def complete_advice(advice: Advice, load_inventory: Callable[[], Inventory], typ
         advice = replace(advice, then=complete_advice(advice.then, load_inventory, typed_command))
     with suppress(BadInput):
         if (name := find_restored_cluster(advice)) and not load_inventory().cluster(name).has_nodes:
-            from quorate.diagnosis.pull_advice import advise_pull  # it loads the catalogue, which is slow
+            from quorate.diagnosis.refused_advice import advise_pull  # it loads the catalogue, which is slow
 
             return advise_pull(advice)
     if not needs_member(advice, load_inventory):
@@ -82,7 +82,7 @@ def has_spare_member(inventory: Inventory, target: str) -> bool:
 
 
 def can_read_objects(inventory: Inventory, cluster: str) -> bool:
-    from quorate.runbooks.prove import build_reading_request
+    from quorate.drill.prove import build_reading_request
 
     with suppress(BadInput):
         return bool(build_reading_request(inventory, cluster, "", ""))

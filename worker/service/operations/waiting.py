@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from quorate.errors import Busy, Held, StillRunning
-from quorate.runbook_table import get_abilities
+from quorate.common.errors import Busy, Held, StillRunning
+from quorate.runbooks.table import get_abilities
 from worker.service.operations.changed_members import complete_member_change
 from worker.service.operations.open_operation import (
     advise_hold_choices,
@@ -19,7 +19,7 @@ from worker.service.operations.open_operation import (
 from worker.service.server_query import ignore, open_operations
 
 if TYPE_CHECKING:
-    from quorate.runbook import RunbookResult
+    from quorate.runbooks.row import RunbookResult
     from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 
@@ -51,8 +51,8 @@ async def start_after_own_backup(client: OperationsClient, kind: str, request: A
         try:
             return await client.start_operation(kind, request)
         except Busy:
-            from quorate.runbook_table import get_lock  # these would delay every start
-            from quorate.schedule.due_runs import FOLLOWER_ACTOR, SCHEDULE_ACTOR
+            from quorate.admission.scheduled_runs import FOLLOWER_ACTOR, SCHEDULE_ACTOR
+            from quorate.runbooks.table import get_lock  # these would delay every start
 
             holder = await client.read_latest_run(client.names.workflow(request.cluster, get_lock(kind)))
             if (
@@ -108,7 +108,7 @@ def read_expected_times(settings: Settings, operation: str) -> dict[str, float]:
 
 
 def build_held_error(status: OperationStatus) -> Held:
-    from quorate.engine.decisions import describe_consequence  # it would delay the start of an operation
+    from quorate.engine.approval import describe_consequence  # it would delay the start of an operation
 
     assert status.hold is not None
     choices = (f"{choice}: {describe_consequence(choice, status.hold)}" for choice in status.hold.choices)

@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.advice import advise
-from quorate.audit import drop_unfinished_line, find_broken_records, is_chain_sealed
-from quorate.errors import BadInput, Corrupt
+from quorate.common.advice import advise
+from quorate.common.audit import drop_unfinished_line, find_broken_records, is_chain_sealed
+from quorate.common.errors import BadInput, Corrupt
 from quorate.report.audit_acts import read_audit_records
 from worker.runtime.store_wiring import StoreWiring
 from worker.service.records.record_lookup import add_stored_files, find_record

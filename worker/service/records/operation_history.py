@@ -15,19 +15,18 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from quorate.audit import find_broken_records, is_chain_sealed
+from quorate.common.audit import find_broken_records, is_chain_sealed
+from quorate.common.errors import QuorateError
 from quorate.drill.coverage import DrillCoverage, DrillRun, list_drill_coverage, select_drill_runs
 from quorate.drill.outage import measure_drill_outage
 from quorate.engine.record_layout import OUTCOME_KEY
 from quorate.engine.recovery_times import ProbeResult, RecoveryTimes
-from quorate.errors import QuorateError
 from quorate.inventory.models import Inventory
 from quorate.monitoring.metrics import MetricSample, RunOutcome, list_outcomes
-from quorate.runbook import DrillVerdict, Outcome
-from quorate.runbook_table import get_abilities
-from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster
-from worker.state.record_names import RecordNames
-from worker.state.removed_records import RunCounts, add_removed_counts
+from quorate.runbooks.row import DrillVerdict, Outcome
+from quorate.runbooks.table import get_abilities
+from worker.state.daemon_notes import RunCounts, add_removed_counts
+from worker.state.operation_record import OperationRecord, RecordNames, parse_start_time, read_operation_cluster
 
 PROVEN_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)  # verdicts of drills whose recovery time counts
 TIMES_ADAPTER = TypeAdapter(tuple[ProbeResult | None, RecoveryTimes])

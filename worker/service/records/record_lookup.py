@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from activities.path_checks import is_directory
-from quorate.advice import advise
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Corrupt, QuorateError
+from quorate.common.input_files import join_chunks
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
-from quorate.errors import BadInput, Corrupt, QuorateError
 from quorate.inventory.fields import format_setting_duration
-from quorate.size_limits import join_chunks
 from worker.runtime.own_outcome import seal_outcome
 from worker.service.answer import Answer
 from worker.state.damaged_files import is_cut, repair_file

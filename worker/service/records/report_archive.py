@@ -9,12 +9,12 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 from activities.cluster.queries import try_asking
 from quorate.backup.catalogue import BackupIndex
-from quorate.errors import BadInput, Busy, NoAnswer, QuorateError, Refusal, Unreachable
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.errors import BadInput, Busy, NoAnswer, QuorateError, Refusal, Unreachable
+from quorate.common.ssh_signatures import format_fingerprint
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore
-from quorate.runbook_table import get_operation_kind
-from quorate.ssh_signatures import format_fingerprint
-from quorate.text.control_characters import show_on_one_line
+from quorate.runbooks.table import get_operation_kind
 from worker.inventory_file import Settings
 from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.wiring import Wiring

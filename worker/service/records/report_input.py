@@ -7,25 +7,30 @@ from pathlib import Path
 
 from activities.path_checks import is_directory
 from quorate.backup.catalogue import Manifest
-from quorate.backup.manifest_signature import find_signature_problem
-from quorate.backup.member_data_id import is_member_data
+from quorate.backup.signatures import find_signature_problem
+from quorate.common.errors import NotApproved, QuorateError
+from quorate.common.operation_ids import is_member_data
+from quorate.common.quantities import format_count
+from quorate.common.ssh_signatures import format_fingerprint, parse_signature
+from quorate.common.times import format_utc_minute
+from quorate.drill.runbook import DataLoss
 from quorate.engine.plan import Plan
-from quorate.errors import NotApproved, QuorateError
 from quorate.etcd.data_loss import LossAccount, account_loss
 from quorate.report.audit_acts import parse_timestamp
 from quorate.report.document import ComparedOperation
 from quorate.report.input import ReportInput, SnapshotProvenance, name_one_operation
 from quorate.report.objectives import build_compared_operation
 from quorate.report.trends import PREVIOUS_MAX, TREND_KINDS
-from quorate.runbook_table import get_operation_abilities
-from quorate.runbooks.drill import DataLoss
-from quorate.ssh_signatures import format_fingerprint, parse_signature
-from quorate.text.quantities import format_count
-from quorate.text.times import format_utc_minute
+from quorate.runbooks.table import get_operation_abilities
 from worker.runtime.wiring import Wiring
 from worker.service.records.record_lookup import read_local_record
-from worker.state.operation_record import OperationRecord, parse_start_time, read_operation_cluster, read_plan
-from worker.state.record_names import list_record_names
+from worker.state.operation_record import (
+    OperationRecord,
+    list_record_names,
+    parse_start_time,
+    read_operation_cluster,
+    read_plan,
+)
 
 LOSS_CAPTION = "from the first lost write until the cluster stopped taking writes"
 

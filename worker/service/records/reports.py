@@ -8,19 +8,19 @@ from pathlib import Path
 from activities.durable_files import replace_file
 from activities.path_checks import is_regular_file, path_exists
 from activities.user_files import read_user_file
-from quorate.advice import Advice, advise
-from quorate.errors import BadInput, Corrupt, QuorateError
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput, Corrupt, QuorateError
+from quorate.common.ssh_signatures import format_fingerprint, parse_public_key
 from quorate.report.builder import build_report
 from quorate.report.document import Report
 from quorate.report.seal import SealedReport, open_sealed_report, seal_report
 from quorate.report.trends import OperationTrend, build_trends
-from quorate.runbook_table import get_abilities
-from quorate.ssh_signatures import format_fingerprint, parse_public_key
+from quorate.runbooks.table import get_abilities
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.runtime.wiring import Wiring, build_signatures
 from worker.service.records.record_lookup import LATEST_OPERATION, describe_damage, find_record
 from worker.service.records.report_input import collect_report_input, list_trend_rows
-from worker.state.removed_records import read_removed_counts
+from worker.state.daemon_notes import read_removed_counts
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,13 +2,13 @@
 
 from typing import TYPE_CHECKING, Any, TypeGuard
 
-from quorate.advice import Advice, advise, decode_advice
-from quorate.errors import BadInput, Failed, NotApproved, QuorateError, list_error_kinds
-from quorate.runbook_table import get_exit_code, get_operation_abilities, get_operation_kind
+from quorate.common.advice import Advice, advise, decode_advice
+from quorate.common.errors import BadInput, Failed, NotApproved, QuorateError, list_error_kinds
+from quorate.runbooks.table import get_exit_code, get_operation_abilities, get_operation_kind
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationResult
-    from quorate.runbook import RunbookResult
+    from quorate.runbooks.row import RunbookResult
 
 # Each of these fields is in the result of one kind of workflow; `steps` is in those of all that change nodes.
 RESULT_FIELDS = frozenset(
@@ -55,12 +55,12 @@ def read_recorded_result(outcome: dict[str, Any]) -> Any:
     # Commands import this module before they start an operation, and these imports would delay the start.
     from pydantic import TypeAdapter, ValidationError
 
+    from quorate.backup_runbooks.backup import BackupResult
+    from quorate.backup_runbooks.prune import PruneResult
+    from quorate.backup_runbooks.verify import VerifyResult
+    from quorate.drill.prove import ProveResult
+    from quorate.drill.runbook import DrillResult
     from quorate.engine.operation import OperationResult
-    from quorate.runbooks.backup import BackupResult
-    from quorate.runbooks.drill import DrillResult
-    from quorate.runbooks.prove import ProveResult
-    from quorate.runbooks.prune import PruneResult
-    from quorate.runbooks.verify import VerifyResult
 
     operation = outcome.get("operation")
     if is_done_by_command(outcome):

@@ -4,10 +4,10 @@ import shlex
 from contextlib import suppress
 from dataclasses import dataclass
 
-from quorate.audit import SignedApproval
+from quorate.common.audit import SignedApproval
+from quorate.common.errors import Missing
 from quorate.engine.approval import APPROVAL_NAMESPACE
 from quorate.engine.operation_records import get_type_adapter
-from quorate.errors import Missing
 from worker.state.operation_record import OperationRecord
 
 

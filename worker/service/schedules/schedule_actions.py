@@ -10,11 +10,10 @@ from concurrent.futures import CancelledError
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
+from quorate.common.errors import BadInput, Busy, Refusal, StillRunning
 from quorate.diagnosis.finding import Finding
-from quorate.errors import BadInput, Busy, Refusal, StillRunning
-from quorate.remote.command import Ticket
-from quorate.schedule.temporal_names import (
+from quorate.engine.temporal_names import (
     BACKUP_TASK,
     MAINTAIN_TASK,
     format_drill_task,
@@ -22,12 +21,12 @@ from quorate.schedule.temporal_names import (
     parse_schedule_scenario,
     parse_schedule_task,
 )
+from quorate.remote.command import Ticket
 from worker.inventory_file import Settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.service.answer import Answer
 from worker.service.inputs import make_operation_id
 from worker.service.records.record_lookup import record_outcome
-from worker.service.schedules.drill_schedules import build_scheduled_drill
 from worker.service.schedules.schedule_status import (
     ScheduleRun,
     SchedulesById,
@@ -39,6 +38,7 @@ from worker.service.schedules.schedule_status import (
     read_schedule_status,
     survey_schedules,
 )
+from worker.service.schedules.wanted_schedules import build_scheduled_drill
 from worker.service.server_query import ignore, open_operations
 
 if TYPE_CHECKING:

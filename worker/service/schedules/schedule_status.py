@@ -16,10 +16,10 @@ from temporalio.client import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
-from quorate.advice import Advice, advise
+from quorate.admission.scheduled_runs import PLACE_ACTIVITY, SKIPPED_OUTCOME, DueResult
+from quorate.common.advice import Advice, advise
 from quorate.diagnosis.finding import Finding
-from quorate.schedule.due_runs import PLACE_ACTIVITY, SKIPPED_OUTCOME, DueResult
-from quorate.schedule.temporal_names import (
+from quorate.engine.temporal_names import (
     BACKUP_TASK,
     MAINTAIN_TASK,
     ServerNames,
@@ -30,9 +30,8 @@ from quorate.schedule.temporal_names import (
     parse_schedule_task,
 )
 from worker.inventory_file import Settings
-from worker.runtime.concurrent_queries import query_few_at_once
 from worker.runtime.namespace_ownership import read_ownership
-from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT
+from worker.runtime.temporal_connection import ANSWER_TIMEOUT, RPC_TIMEOUT, query_few_at_once
 from worker.service.schedules.wanted_schedules import CATCHUP_MAX, WantedSchedule, list_wanted_schedules
 
 GOOD_OUTCOMES = {"verified", "running", "passed", "maintained"}

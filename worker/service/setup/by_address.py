@@ -7,11 +7,11 @@ from urllib.parse import urlsplit
 
 from activities.adapters.stores.kinds import create_store
 from activities.path_checks import is_regular_file
-from quorate.discovery.addressed_cluster import draft_addressed_inventory
-from quorate.discovery.node_survey import CLIENT_PORT, NOT_ASKED, VisitedNode, bracket_ipv6
-from quorate.errors import BadInput
+from quorate.cluster.discovery.addressed_cluster import draft_addressed_inventory
+from quorate.cluster.discovery.node_survey import CLIENT_PORT, NOT_ASKED, VisitedNode, bracket_ipv6
+from quorate.common.errors import BadInput
 from quorate.etcd.members import EtcdTarget
-from worker.runtime.init_wiring import InitWiring, build_address_discovery
+from worker.runtime.small_wirings import InitWiring, build_address_discovery
 from worker.service.setup.dialog import SetupDialog
 from worker.service.setup.discovery import (
     InitOptions,

@@ -8,10 +8,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
-from activities.adapters.ssh.config import SshConfig, parse_address
-from activities.adapters.ssh.config_files import list_aliases
+from activities.adapters.ssh.config import SshConfig, list_aliases, parse_address
 from activities.cluster.queries import PARALLEL
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.inventory.same_cluster import is_loopback
 from quorate.remote.ssh_destination import SshDestination, SshIdentity, build_ssh_settings
 from worker.service.setup.dialog import advise_repeat

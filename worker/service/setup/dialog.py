@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Protocol
 
-from quorate.advice import Advice, advise
+from quorate.common.advice import Advice, advise
 
 REPEAT = advise("init …")  # stands for the command that was typed
 

@@ -1,19 +1,23 @@
 """The work of `quorate init`: read the nodes, draft the inventory, then write keys, certificates and the file."""
 
 import json
+import os
 import secrets
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from activities.adapters.local.credential_files import read_kubeconfig
+from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.ssh.config import parse_address
 from activities.adapters.stores.kinds import create_store
 from activities.cluster.discovery import format_node_reference
 from activities.path_checks import is_directory, path_exists
 from quorate.backup.catalogue import find_newest_backup
-from quorate.discovery.backup_settings import Protection
-from quorate.discovery.credential_files import (
+from quorate.cluster.discovery.backup_settings import Protection
+from quorate.cluster.discovery.credential_files import (
     KUBECONFIG_FILE,
     TLS_FILES,
     DraftValue,
@@ -23,36 +27,44 @@ from quorate.discovery.credential_files import (
     list_kubeconfig_copies,
     list_tls_copies,
 )
-from quorate.discovery.earlier_backups import explain_lost_data, has_stored_tool, is_broken
-from quorate.discovery.inventory_addition import InventoryContent, add_cluster
-from quorate.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
-from quorate.discovery.node_survey import VisitedNode, find_supervisor
-from quorate.discovery.shared_defaults import follow_rules, keep_discovered
-from quorate.errors import BadInput, Refusal
+from quorate.cluster.discovery.etcd_settings import explain_lost_data, has_stored_tool, is_broken
+from quorate.cluster.discovery.inventory_addition import InventoryContent, add_cluster, follow_rules, keep_discovered
+from quorate.cluster.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
+from quorate.cluster.discovery.node_survey import VisitedNode, find_supervisor
+from quorate.common.errors import BadInput, Denied, QuorateError, Refusal
+from quorate.common.input_files import decode_file_text
+from quorate.common.yaml_reader import read_yaml
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import Ssh
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import format_inventory, list_decisions
-from quorate.kubernetes.kubeconfig import find_server_url
+from quorate.kubernetes.kubeconfig import (
+    Kubeconfig,
+    find_server_url,
+    format_kubeconfig,
+    has_authority,
+    read_token_expiry,
+)
 from quorate.node.facts.needed_programs import MissingPackage, list_missing_packages
 from quorate.node.facts.processes import API_SERVER_PROGRAM
+from quorate.node.tls.leaf_files import API_CLIENT_AUTHORITY
+from quorate.ports import SecretResolver
 from quorate.remote.command import Node
-from quorate.text.encoding import decode_file_text
-from quorate.text.yaml_reader import read_yaml
-from worker.included_files import read_included
-from worker.inventory_file import Settings
-from worker.runtime.init_wiring import InitWiring
-from worker.service.setup.access import NodeAccess
-from worker.service.setup.ca_keys import choose_ca_keys
+from worker.inventory_file import Settings, read_included
+from worker.runtime.small_wirings import InitWiring
+from worker.service.setup.access import HostKeyPins, NodeAccess
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.etcd_user import EtcdUser
-from worker.service.setup.files import SecretFiles, create_readable_file, replace_inventory, write_secret_files
-from worker.service.setup.further_members import ask_for_member_hosts
-from worker.service.setup.host_keys import HostKeyPins
-from worker.service.setup.keys import create_signing_key, record_signer
-from worker.service.setup.kubeconfig import ask_for_kubeconfig, read_cluster_authority
+from worker.service.setup.files import (
+    SecretFiles,
+    create_readable_file,
+    expand_path,
+    replace_inventory,
+    write_secret_files,
+)
+from worker.service.setup.keys import choose_ca_keys, create_signing_key, record_signer
 from worker.service.setup.protection import ProtectionPlan, ProtectionQuestions
 from worker.service.setup.store import LOCAL_DIRECTORY, build_local_store
 
@@ -348,3 +360,74 @@ def copy_node_files(
         content = wiring.node_file_secrets.resolve(format_node_reference(each.host, each.path))
         wiring.record_action(each.host, ("copy", each.path, str(path)), partial(files.write, path, content))
     return tuple(paths)
+
+
+# Ask for the members that no node can name, because all databases are lost.
+
+
+def ask_for_member_hosts(dialog: SetupDialog, known: tuple[str, ...]) -> tuple[str, ...] | None:
+    """Return the hosts that the person names; None if nobody can be asked."""
+    if not dialog.may_ask:
+        return None
+    dialog.show_notice(f"No database lists the members, so only these are known: {', '.join(known)}.")
+    return dialog.ask_value(
+        "Addresses of all other members, or Enter if there are none:",
+        lambda answer: tuple(parse_address(each).host for each in answer.replace(",", " ").split()),
+    )
+
+
+# Ask for a kubeconfig if the nodes have none that `quorate init` can copy. A restore is refused without one.
+
+
+def read_cluster_authority(nodes: tuple[VisitedNode, ...], node_files: SecretResolver) -> bytes:
+    """Read the CA of Kubernetes from a node; empty if that is impossible. This works while the API is down."""
+    for each in nodes:
+        if path := each.read_host_flags(API_SERVER_PROGRAM).get(API_CLIENT_AUTHORITY):
+            with suppress(QuorateError):
+                return node_files.resolve(format_node_reference(each.host, path))
+    return b""
+
+
+def ask_for_kubeconfig(authority: bytes, dialog: SetupDialog) -> bytes:
+    """Return a copy of the current context of the chosen kubeconfig; empty if the person decides later.
+
+    It is a copy, because the current context of the person's own file may later be that of another cluster.
+    """
+
+    def parse_answer(answer: str) -> bytes:
+        if not answer:
+            return b""
+        kubeconfig = read_lasting_kubeconfig(expand_path(answer))
+        question = f"It is for {kubeconfig.server}, and its CA was not found on the nodes. Is that this cluster?"
+        if not has_authority(kubeconfig, authority) and not dialog.ask_yes(question):
+            raise BadInput("name the kubeconfig of this cluster, or press Enter")
+        return format_kubeconfig(kubeconfig)
+
+    dialog.show_notice(
+        "A restore needs the kubeconfig of an administrator, and the nodes have none that can be copied."
+    )
+    for path, kubeconfig in list_own_kubeconfigs():
+        question = f"{path} is for {kubeconfig.server} and has the CA of this cluster. Copy its current context?"
+        if has_authority(kubeconfig, authority) and dialog.ask_yes(question):
+            return format_kubeconfig(kubeconfig)
+    return dialog.ask_value("Path of a kubeconfig, or Enter to add it later:", parse_answer)
+
+
+def list_own_kubeconfigs() -> Iterator[tuple[Path, Kubeconfig]]:
+    """List the files that kubectl reads, if Quorate can use them."""
+    for text in dict.fromkeys(filter(None, (*os.environ.get("KUBECONFIG", "").split(os.pathsep), "~/.kube/config"))):
+        with suppress(BadInput):
+            path = expand_path(text)
+            yield path, read_lasting_kubeconfig(path)
+
+
+def read_lasting_kubeconfig(path: Path) -> Kubeconfig:
+    try:
+        kubeconfig = read_kubeconfig(LocalSecrets({}), f"file:{path}")
+    except Denied as error:
+        raise BadInput(str(error)) from error
+    if not kubeconfig.certificate and read_token_expiry(kubeconfig.token.data):
+        raise BadInput(
+            f"the token in {path} expires, so a copy would stop working: use one with a client certificate"
+        )
+    return kubeconfig

@@ -6,21 +6,19 @@ from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from activities.adapters.downloads import DOWNLOAD_BYTES_MAX, download_file
+from activities.adapters.http import DOWNLOAD_BYTES_MAX, download_file
 from activities.adapters.local.release_files import unpack_programs
-from activities.backup.image_program_upload import ImageProgramUpload
-from activities.backup.tool_upload import RestoreToolUpload
+from activities.backup.program_upload import ImageProgramUpload, RestoreToolUpload
 from activities.cluster.survey import get_running_version
 from activities.engine.deadlines import ignore_progress
 from activities.path_checks import is_regular_file, path_exists
 from activities.user_files import read_user_file
-from quorate.advice import advise
-from quorate.backup.image_programs import ImageProgram
-from quorate.backup.restore_tools import NodeTool
+from quorate.backup.programs import ImageProgram, NodeTool
 from quorate.cluster.state import ClusterState
-from quorate.errors import BadInput, Corrupt, QuorateError, Unreachable
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Corrupt, QuorateError, Unreachable
 from quorate.etcd.published_release import PublishedArchive, ReleaseSource
-from quorate.node.programs.installed_version import parse_etcd_version
+from quorate.node.programs.etcd_release import parse_etcd_version
 from quorate.node.programs.restore_tool import IMAGE_ETCD, RestoreTool, check_release_tool
 from quorate.ports import ObjectStore
 from quorate.remote.command import Node, Ticket, build_node

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from quorate.etcd.members import EtcdTarget
 from worker.service.setup.files import SecretFiles
 

@@ -13,7 +13,7 @@ from activities.durable_files import (
     replace_file_like,
 )
 from activities.path_checks import is_regular_file, path_exists
-from quorate.errors import BadInput
+from quorate.common.errors import BadInput
 from worker.service.setup.dialog import advise_repeat
 
 

@@ -1,19 +1,23 @@
 """What a person has to know after `quorate init`: findings, notes, and the next command."""
 
+import os
+import re
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
-from quorate.advice import NO_ADVICE, Advice, advise
+from activities.path_checks import path_exists
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.errors import BadInput
 from quorate.diagnosis.advisor import get_command_name
-from quorate.diagnosis.snapshot_files import advise_own_file
-from quorate.errors import BadInput
-from quorate.runbook_table import get_abilities
+from quorate.diagnosis.recovery_sources import advise_own_file
+from quorate.runbooks.table import get_abilities
 from worker.inventory_file import find_inventory_path
 from worker.key_checks import advise_chmod, describe_readable_key
-from worker.service.health.next_command import advise_next
-from worker.service.health.overview import Overview
+from worker.service.diagnosis.overview import Overview, advise_next
 from worker.service.setup.discovery import InitOptions, InitResult
+from worker.service.setup.files import append_line
 from worker.service.setup.protection import ProtectionPlan, is_decryptable, list_newer_backups
 
 
@@ -103,3 +107,24 @@ def is_default_inventory(path: Path) -> bool:
         return find_inventory_path(None).resolve() == path
     except BadInput:
         return False
+
+
+# Keep the keys that `quorate init` writes out of a git repository, in which the inventory itself may be kept.
+
+
+def ignore_private_files(options: InitOptions) -> None:
+    keys = (key.path for key in options.plan.keys) if options.plan else ()
+    add_to_git_ignore(options.inventory_path.parent, (options.pki, options.state_dir, *keys))
+
+
+def add_to_git_ignore(folder: Path, paths: Iterable[Path]) -> None:
+    """Add the paths below the folder to its `.gitignore`, if the folder is in a repository."""
+    if not any(os.access(each / ".git", os.F_OK) for each in (folder, *folder.parents)):
+        return
+    file = folder / ".gitignore"
+    names = (str(each.relative_to(folder)) for each in paths if folder in each.parents)
+    with suppress(OSError, BadInput):  # this must not end an `init` that has written its files
+        present = file.read_text(errors="replace").splitlines() if path_exists(file) else []
+        for line in ("/" + re.sub(r"([\\*?\[ ])", r"\\\1", name) for name in names):
+            if line not in present:
+                append_line(file, line)

@@ -9,26 +9,25 @@ from typing import Any
 from activities.adapters.crypto.age import PyrageCipher
 from activities.adapters.local.local_secrets import LocalSecrets
 from activities.cluster.bundle_reader import read_bundle
-from quorate.advice import advise
-from quorate.backup.site_loss import explain_missing_keys
-from quorate.discovery.backup_settings import Protection, build_trust_entries
-from quorate.discovery.credential_files import TLS_FILES
-from quorate.discovery.inventory_draft import InventoryDraft, build_inventory_entries
-from quorate.errors import BadInput, Denied, Refusal
+from quorate.backup.recovery_kit import explain_missing_keys
+from quorate.cluster.discovery.backup_settings import Protection, build_trust_entries
+from quorate.cluster.discovery.credential_files import TLS_FILES
+from quorate.cluster.discovery.inventory_draft import InventoryDraft, build_inventory_entries
+from quorate.common.advice import advise
+from quorate.common.errors import BadInput, Denied, Refusal
 from quorate.inventory.fields import format_setting_duration, list_repeated, parse_duration_s
 from quorate.inventory.models import Cluster
 from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.facts.diagnostics import DiagnosticsRequest
 from quorate.node.facts.needed_programs import MissingPackage, list_missing_packages
 from quorate.node.facts.probe import Probe
-from quorate.site.bundle_choice import find_older_backup, has_usable_bundle
-from quorate.site.bundle_contents import BundleContents, parse_bundle
-from quorate.site.endpoint import find_old_endpoint, parse_endpoint_address
-from quorate.site.new_entry import BlankMachine, build_new_entry, list_left_out_fields, list_usable_addresses
-from quorate.site.node_names import HOSTNAME_FILE
-from quorate.site.plan import SITE_PAGE, require_supported
+from quorate.restore.site.bundle_contents import BundleContents, find_older_backup, has_usable_bundle, parse_bundle
+from quorate.restore.site.followups import find_old_endpoint, parse_endpoint_address
+from quorate.restore.site.new_entry import BlankMachine, build_new_entry, list_left_out_fields, list_usable_addresses
+from quorate.restore.site.node_files import HOSTNAME_FILE
+from quorate.restore.site.plan import SITE_PAGE, require_supported
 from worker.inventory_file import Settings
-from worker.runtime.init_wiring import InitWiring
+from worker.runtime.small_wirings import InitWiring
 from worker.service.setup.access import NodeAccess
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat

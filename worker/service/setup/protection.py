@@ -10,12 +10,12 @@ from pydantic import TypeAdapter, ValidationError
 
 from activities.path_checks import path_exists
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
+from quorate.backup.signatures import UntrustedBackup, list_untrusted_backups
 from quorate.backup.signers import describe_unlisted_signer
-from quorate.backup.untrusted_backups import UntrustedBackup, list_untrusted_backups
-from quorate.discovery.earlier_backups import Signer, list_signers
-from quorate.errors import BadInput, QuorateError
+from quorate.cluster.discovery.etcd_settings import Signer, list_signers
+from quorate.common.errors import BadInput, QuorateError
+from quorate.common.ssh_signatures import format_fingerprint
 from quorate.inventory.fields import ResourceName
-from quorate.ssh_signatures import format_fingerprint
 from worker.runtime.wiring import build_signatures
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import expand_path

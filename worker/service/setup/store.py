@@ -7,13 +7,11 @@ from functools import cached_property
 from pathlib import Path
 
 from activities.adapters.local.local_secrets import LocalSecrets
+from activities.adapters.stores.environment import describe_store_variables
 from activities.adapters.stores.kinds import StoreAdapters, check_bucket, open_for_trial
-from activities.adapters.stores.variables import describe_store_variables
 from activities.cluster.cached_backup_index import read_manifests
 from quorate.backup.catalogue import BackupIndex, Manifest, build_backup_index, select_manifests
-from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
-from quorate.discovery.earlier_backups import list_cluster_names
-from quorate.discovery.store_address import (
+from quorate.cluster.discovery.backup_settings import (
     ADDRESS_FORMS,
     choose_store_name,
     find_same_store,
@@ -23,15 +21,55 @@ from quorate.discovery.store_address import (
     parse_directory_address,
     parse_s3_address,
 )
+from quorate.cluster.discovery.etcd_settings import list_cluster_names
+from quorate.common.errors import BadInput, QuorateError
+from quorate.common.times import format_utc_minute
+from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
 from quorate.engine.operation_records import load_lineages
-from quorate.errors import BadInput, QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
-from worker.runtime.azure_extra import load_azure_stores
+from worker.runtime.credential_expiry import read_sas_end
+from worker.runtime.store_wiring import load_azure_stores
 from worker.service.doctor.store import rehearse_store
-from worker.service.setup.azure_store import SECRET_VARIABLES, build_azure_values, describe_sas_end, read_azure_secret
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import expand_path
+
+# The settings of a new store in Azure, from the flags of `quorate init` and the variables of the program `az`.
+
+SECRET_VARIABLES = {"sas": "AZURE_STORAGE_SAS_TOKEN", "account_key": "AZURE_STORAGE_KEY"}  # the first that is set
+
+
+def read_azure_secret(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return the one secret of the environment by its field. The machine's identity is never a fallback."""
+    for name, variable in SECRET_VARIABLES.items():
+        if secret := environment.get(variable):
+            return {name: secret}
+    raise BadInput(
+        f"a store in Azure needs a credential: set {' or '.join(SECRET_VARIABLES.values())}, or ask for the "
+        "identity of this machine; nothing was done",
+        next=advise_repeat("--azure-identity", "system", comment="only on a machine in Azure"),
+    )
+
+
+def build_azure_values(environment: Mapping[str, str], *, endpoint: str, identity: str) -> dict[str, str]:
+    """Build the fields of `azure` that the address does not give."""
+    ca = environment.get("REQUESTS_CA_BUNDLE", "")
+    endpoint = endpoint or environment.get("AZURE_STORAGE_SERVICE_ENDPOINT", "")
+    values = {"endpoint": endpoint, "ca": endpoint and ca and str(expand_path(ca)), "managed_identity": identity}
+    if not identity:
+        name = "sas" if environment.get(SECRET_VARIABLES["sas"]) else "account_key"
+        values[name] = f"env:{SECRET_VARIABLES[name]}"
+    return {name: value for name, value in values.items() if value}
+
+
+def describe_sas_end(sas: str) -> str:
+    """Say when the SAS ends; "" if it names no end."""
+    if (end := read_sas_end(sas)) is None:
+        return ""
+    return f"The SAS ends at {format_utc_minute(end)}. Write a new one into its file before that, or backups fail."
+
+
+# The store of `quorate init`: find its settings and credentials, try it, and read the backups that it has.
 
 KEY_VARIABLES = {"access_key": "AWS_ACCESS_KEY_ID", "secret_key": "AWS_SECRET_ACCESS_KEY"}
 CREDENTIAL_VARIABLES = (
@@ -219,7 +257,7 @@ def build_azure_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenS
 
 def build_s3_settings(flags: StoreFlags) -> Store:
     """Build settings that name endpoint, region and authority themselves, wherever these were found."""
-    from activities.adapters.stores.s3_environment import read_aws_defaults
+    from activities.adapters.stores.environment import read_aws_defaults
 
     defaults = read_aws_defaults(os.environ)
     endpoint = flags.endpoint or defaults.endpoint
@@ -234,7 +272,7 @@ def build_s3_settings(flags: StoreFlags) -> Store:
 
 def explain_expiring_credentials() -> str:
     """Say that the credentials of this command will expire; "" if nothing shows that."""
-    from activities.adapters.stores.s3_environment import read_aws_defaults
+    from activities.adapters.stores.environment import read_aws_defaults
 
     setting = read_aws_defaults(os.environ).expiring_setting
     return setting and (

@@ -3,9 +3,9 @@
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from quorate.text.actor_names import Actor
-from quorate.text.quantities import format_seconds
-from quorate.text.released_strings import format_actor, mark_unproved
+from quorate.common.actor_names import Actor
+from quorate.common.quantities import format_seconds
+from quorate.common.released_strings import format_actor, mark_unproved
 from worker.service.records.audit_trail import TrailVerification
 
 AUDIT_HEADINGS = ("Time", "Actor", "Place", "Step", "Exit", "Took", "What")

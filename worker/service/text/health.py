@@ -2,11 +2,11 @@
 
 from urllib.parse import urlsplit
 
+from quorate.common.errors import NoAnswer
+from quorate.common.quantities import format_count, format_short_duration, format_size
 from quorate.diagnosis.change_log import describe_change_log, describe_stored_log
-from quorate.diagnosis.versions import get_etcd_versions, get_kubernetes_versions, group_by_version
-from quorate.errors import NoAnswer
-from quorate.text.quantities import format_count, format_short_duration, format_size
-from worker.service.health.cluster_health import ClusterHealth, get_process_state
+from quorate.diagnosis.config_advice import get_etcd_versions, get_kubernetes_versions, group_by_version
+from worker.service.diagnosis.cluster_health import ClusterHealth, get_process_state
 
 BACKUPS_SHOWN = 5
 MEMBER_HEADINGS = ["Member", "Role", "Health", "Revision", "Lag", "DB", "In use", "Of quota", "Alarms", "Version"]

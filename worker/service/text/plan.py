@@ -4,15 +4,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from quorate.continuous.moment_text import describe_moment
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.link import Link
+from quorate.common.quantities import format_seconds, format_size, join_first
+from quorate.continuous.log_moments import describe_moment
 from quorate.continuous.object_keys import name_key
-from quorate.engine.approved_plan import NodePlan, SnapshotRef
+from quorate.engine.approved_plan import NodePlan, SiteMove, SnapshotRef
 from quorate.engine.plan import Gate, Plan
-from quorate.engine.site_move import SiteMove
 from quorate.engine.undeletion import Omission, Untouched
-from quorate.link import Link
-from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds, format_size, join_first
 from worker.service.operations.plans import get_replaced_member
 
 NAMES_SHOWN = 3  # of objects that are left out for the same reason

@@ -4,19 +4,18 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from quorate.advice import NO_ADVICE, Advice, advise
-from quorate.continuous.moment_text import describe_moment
+from quorate.common.actor_names import NOT_VERIFIED
+from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.quantities import format_count, format_size, join_first
+from quorate.common.released_strings import reword_step_title
+from quorate.continuous.log_moments import describe_moment
 from quorate.diagnosis.option_comparison import compare_recovery_options, is_planned_option, judge_other_ways
 from quorate.engine.approved_plan import Step
-from quorate.engine.member_scans import describe_scans
+from quorate.engine.gates import describe_scans
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Untouched
-from quorate.runbook_table import get_runbook
-from quorate.text.actor_names import NOT_VERIFIED
-from quorate.text.quantities import format_count, format_size, join_first
-from quorate.text.released_strings import reword_step_title
+from quorate.runbooks.table import get_runbook
 from worker.service.operations.open_operation import describe_signing_keys
-from worker.service.text.phases import list_phases
 from worker.service.text.plan import (
     describe_blockers,
     describe_frozen_host,
@@ -28,6 +27,7 @@ from worker.service.text.plan import (
     group_by_reason,
     list_reverted_items,
 )
+from worker.service.text.steps import list_phases
 
 NAMES_MAX = 5  # more objects are counted by their kinds, and more keys or files are cut off
 

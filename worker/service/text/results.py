@@ -6,22 +6,22 @@ Commands import this module before they start an operation, so what only one kin
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from quorate.advice import advise
-from quorate.backup.member_data_id import is_member_data
-from quorate.runbook_table import get_operation_kind
-from quorate.text.quantities import format_seconds, format_size, round_outwards
-from quorate.text.released_strings import APPROVED, mark_decision, parse_decisions
+from quorate.common.advice import advise
+from quorate.common.operation_ids import is_member_data
+from quorate.common.quantities import format_seconds, format_size, round_outwards
+from quorate.common.released_strings import APPROVED, mark_decision, parse_decisions
+from quorate.runbooks.table import get_operation_kind
 from worker.service.records.results import is_restore
 
 if TYPE_CHECKING:
+    from quorate.backup_runbooks.backup import BackupResult
+    from quorate.backup_runbooks.prune import PruneResult
+    from quorate.backup_runbooks.verify import VerifyResult
+    from quorate.drill.prove import ProveResult
+    from quorate.drill.runbook import DrillResult
     from quorate.engine.operation import OperationResult
     from quorate.engine.undeletion import UndeletedObjects
-    from quorate.runbook import RunbookResult
-    from quorate.runbooks.backup import BackupResult
-    from quorate.runbooks.drill import DrillResult
-    from quorate.runbooks.prove import ProveResult
-    from quorate.runbooks.prune import PruneResult
-    from quorate.runbooks.verify import VerifyResult
+    from quorate.runbooks.row import RunbookResult
 
 Fact = tuple[str, str]  # without a label, the text belongs to the fact before it
 KINDS_SHOWN = 2
@@ -64,7 +64,7 @@ def summarize_operation(result: OperationResult) -> Iterator[Fact]:
 
 def summarize_differences(result: OperationResult) -> Iterator[Fact]:
     """Count what a restore has removed, brought back and reverted, without routine records such as events."""
-    from quorate.etcd.difference_text import describe_changed_kinds, is_routine
+    from quorate.etcd.key_differences import describe_changed_kinds, is_routine
 
     if result.undiffered and result.loss:  # without a loss, that row says that the change is unknown
         yield "changed", "unknown, because the former keys could not be compared"
@@ -111,7 +111,7 @@ def list_operation_figures(result: OperationResult) -> Iterator[Fact]:
     if result.undeleted:
         yield from list_reserved_volumes(result.undeleted)
     if result.moment:
-        from quorate.continuous.moment_text import describe_moment
+        from quorate.continuous.log_moments import describe_moment
 
         yield "moment", describe_moment(result.moment)
     if result.served_revision is not None:
@@ -136,7 +136,7 @@ def list_differences(result: OperationResult, subject_width: int = 0) -> Iterato
 
     The names of the kinds are aligned, up to `subject_width`.
     """
-    from quorate.etcd.difference_text import describe_changed_kinds, summarize_routine_changes
+    from quorate.etcd.key_differences import describe_changed_kinds, summarize_routine_changes
 
     if result.undiffered:
         yield "differences", f"unknown: {result.undiffered}"
@@ -223,7 +223,7 @@ def list_verify_facts(result: VerifyResult) -> Iterator[Fact]:
 
 
 def list_proof_facts(result: ProveResult) -> Iterator[Fact]:
-    from quorate.sandbox.wording import describe_proof_facts
+    from quorate.drill.sandbox.etcd_server import describe_proof_facts
 
     if not result.snapshot:
         return
@@ -237,7 +237,7 @@ def list_proof_facts(result: ProveResult) -> Iterator[Fact]:
 def list_drill_objectives(result: DrillResult) -> Iterator[Fact]:
     """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
     from quorate.drill.outage import measure_drill_outage
-    from quorate.runbook import DrillVerdict
+    from quorate.runbooks.row import DrillVerdict
 
     if result.outcome not in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}:
         yield "RTO, RPO", "not counted: the drill did not prove what it was meant to prove"

@@ -3,17 +3,21 @@
 import math
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
-from quorate.text.control_characters import show_on_one_line
-from quorate.text.quantities import format_seconds, format_size
-from quorate.text.released_strings import reword_step_title
+from quorate.common.control_characters import show_on_one_line
+from quorate.common.quantities import format_seconds, format_size
+from quorate.common.released_strings import reword_step_title
+from quorate.runbooks.row import Phase
+from quorate.runbooks.table import find_runbook
 from worker.service.operations.open_operation import SlowStep, parse_transfer
 
 if TYPE_CHECKING:
     from quorate.engine.operation import OperationProgress, StepRecord
     from worker.runtime.operations_client import OperationStatus
+
 
 STALL_S = 15.0  # on a slow link, the count of an upload stands still while a part is sent
 RATE_SPAN_S = 10.0  # counts rise in leaps, so a rate is the mean of about this time
@@ -113,3 +117,29 @@ def describe_slow_step(progress: OperationProgress, slow: SlowStep) -> str:
     """Describe a step that makes no progress. The command of its advice follows the text."""
     title = name_step_and_hosts(progress, slow.step, slow.hosts)
     return f"{title}: not finished after {slow.limit_s:.0f} s. If it does not end, run:"
+
+
+# Group the steps of an operation into the phases of its runbook, in which people read them.
+# The groups follow from the keys of the steps. No plan stores them, so no digest covers them.
+
+
+def list_phases(runbook: str, keys: Sequence[str]) -> list[Phase]:
+    """Group the steps. One that opens no later phase belongs to that of the step before it.
+
+    The list is empty for a runbook without phases, whose steps are shown one by one.
+    """
+    row = find_runbook(runbook)
+    phases = row.phases if row else ()
+    declared = phases(keys) if callable(phases) else phases
+    if not declared:
+        return []
+    groups: list[list[str]] = [[] for _ in declared]
+    place = 0
+    for key in keys:
+        place = next((later for later in range(place + 1, len(declared)) if opens_phase(key, declared[later])), place)
+        groups[place].append(key)
+    return [replace(phase, keys=tuple(group)) for phase, group in zip(declared, groups, strict=True) if group]
+
+
+def opens_phase(key: str, phase: Phase) -> bool:
+    return any(fnmatchcase(key, pattern) for pattern in phase.openers.split())

@@ -4,8 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from quorate.backup.catalogue import Manifest, select_manifests
-from quorate.backup.cluster_listing import list_cluster_objects
-from quorate.backup.manifest_signature import sign_manifest
+from quorate.backup.signatures import sign_manifest
+from quorate.backup.store_listing import list_cluster_objects
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
 

@@ -1,0 +1,235 @@
+"""The error tree. Each kind has a stable exit code and suggests a next command.
+
+* QuorateError                1   a defect in Quorate
+  + BadInput                  2   an invalid file, flag or name; nothing was started
+  + Refusal                   4   a safety gate refused; nothing was changed
+    - NoSpace                 4   a node's disk has no room for the data; nothing was written
+    - NearQuota               4   a snapshot was ended, because its member would have reached its quota
+    - SudoLogged              4   sudo would record keys or data, and nobody has consented to that
+    - OtherVersion            4   an open operation can only be finished by the version that began it
+    - OtherInventory          4   the request was made from another inventory than the daemon's
+  + NotApproved               5   denied, expired, or the plan has changed since
+  + Unreachable               6   a host, a store or a server did not answer or refused the connection
+    - Forbidden               6   an API server answers but denies the permission, perhaps only while it starts
+    - LoginRefused            6   etcd's authentication does not accept the user, or the user is not root
+    - CredentialUnreadable    6   a key, certificate or password cannot be read here; the member may well run
+    - TlsRefused              6   a member and this machine do not accept each other's certificate; it may well run
+    - HostKeyChanged          6   the host key is not the pinned one
+    - HostKeyUnknown          6   no host key is pinned for the host
+    - Archived                6   the store has archived the object; it has to be restored from there first
+    - NotForwarded            6   the host's sshd does not forward ports to the target
+    - NoDaemon                6   no daemon runs that could carry out the operation
+  + Corrupt                   7   bytes are not what they should be
+  + StillRunning              8   the wait timed out; the operation goes on
+  + Undone                    9   the operation failed and everything is as it was before
+  + Held                     10   the operation stopped half way and waits for a person
+  + Busy                     11   another operation holds the cluster
+  + Detached                130   the person who watched left; the operation goes on
+  + Failed                   10   a step failed; the operation decides what that means
+    - DidNotConverge         10
+    - CommandFailed          10
+    - Superseded             10   a later attempt has taken over; this one does nothing
+
+A code never changes its meaning (docs/reference/exit-codes.md); an unknown code is a failure.
+"""
+
+from dataclasses import dataclass, field
+from typing import ClassVar
+
+from quorate.common.advice import NO_ADVICE, Advice
+
+
+class QuorateError(Exception):
+    """An error message with the names involved; `advice` is the command to run now."""
+
+    exit_code: ClassVar[int] = 1
+    kind: ClassVar[str] = "internal"
+    retryable: ClassVar[bool] = False
+
+    def __init__(self, message: str, *, next: Advice = NO_ADVICE) -> None:  # noqa: A002 - its name in the JSON
+        super().__init__(message)
+        self.advice = next
+
+    @property
+    def next(self) -> str:
+        """The advice as one line, for a payload or a stored file."""
+        return str(self.advice)
+
+
+class BadInput(QuorateError):
+    exit_code, kind = 2, "bad-input"
+
+
+class Refusal(QuorateError):
+    exit_code, kind = 4, "refused"
+
+
+class NoSpace(Refusal):
+    kind = "no-space"
+
+
+class NearQuota(Refusal):
+    kind = "near-quota"
+
+
+class SudoLogged(Refusal):
+    kind = "sudo-logged"
+
+
+class OtherVersion(Refusal):
+    kind = "other-version"
+
+
+class OtherInventory(Refusal):
+    kind = "other-inventory"
+
+
+class NotApproved(QuorateError):
+    exit_code, kind = 5, "not-approved"
+
+
+class Unreachable(QuorateError):
+    """`late` marks a time-out of a target that may only be slow, and would answer after a longer wait."""
+
+    exit_code, kind, retryable = 6, "unreachable", True
+
+    def __init__(self, message: str, *, next: Advice = NO_ADVICE, late: bool = False) -> None:  # noqa: A002
+        super().__init__(message, next=next)
+        self.late = late
+
+
+class Denied(Unreachable):
+    """The target answered and will give the same answer again: wrong key, wrong password, no such bucket."""
+
+    kind, retryable = "denied", False
+
+
+class Forbidden(Unreachable):
+    """An API server knows the user and refuses.
+
+    One that has just started does so until it has loaded the permissions.
+    """
+
+    kind = "forbidden"
+
+
+class LoginRefused(Denied):
+    kind = "login-refused"
+
+
+class CredentialUnreadable(Denied):
+    """A key, certificate or password cannot be read on this machine, so no request was sent."""
+
+    kind = "credential-unreadable"
+
+
+class TlsRefused(Unreachable):
+    """One side rejects the other's certificate. It is retried, because a wrong clock may be corrected."""
+
+    kind = "tls-refused"
+
+
+class HostKeyChanged(Denied):
+    kind = "host-key-changed"
+
+
+class HostKeyUnknown(Denied):
+    kind = "host-key-unknown"
+
+
+class Archived(Denied):
+    kind = "archived"
+
+
+class NotForwarded(Denied):
+    kind = "not-forwarded"
+
+
+class NoDaemon(Unreachable):
+    kind, retryable = "no-daemon", False
+
+
+class Corrupt(QuorateError):
+    exit_code, kind = 7, "corrupt"
+
+
+class StillRunning(QuorateError):
+    exit_code, kind = 8, "still-running"
+
+
+class Undone(QuorateError):
+    exit_code, kind = 9, "undone"
+
+
+class Held(QuorateError):
+    exit_code, kind = 10, "held"
+
+
+class Busy(QuorateError):
+    exit_code, kind = 11, "busy"
+
+
+class Detached(QuorateError):
+    exit_code, kind = 130, "detached"
+
+
+class Failed(QuorateError):
+    """`compacted` marks a request to etcd for a revision that it has compacted."""
+
+    exit_code, kind, retryable = 10, "failed", True
+
+    def __init__(self, message: str, *, next: Advice = NO_ADVICE, compacted: bool = False) -> None:  # noqa: A002
+        super().__init__(message, next=next)
+        self.compacted = compacted
+
+
+class DidNotConverge(Failed):
+    """The step's time budget is spent. Retrying the whole step would only spend it twice."""
+
+    kind, retryable = "did-not-converge", False
+
+
+class CommandFailed(Failed):
+    kind = "command-failed"
+
+
+class Superseded(Failed):
+    kind, retryable = "superseded", False
+
+
+class AlreadyThere(QuorateError):
+    """A create-only put found an existing object under the key; nothing was overwritten."""
+
+    exit_code, kind = 10, "already-there"
+
+
+class Missing(QuorateError):
+    """No object is stored under that key."""
+
+    exit_code, kind = 2, "missing"
+
+
+def list_error_kinds(root: type[QuorateError] = QuorateError) -> tuple[type[QuorateError], ...]:
+    """List every error class, the root first."""
+    return (root, *(kind for child in root.__subclasses__() for kind in list_error_kinds(child)))
+
+
+@dataclass(frozen=True, slots=True)
+class NoAnswer:
+    """The answer of a node, a member or a store that gave none: why not, and the kind of the error."""
+
+    reason: str
+    kind: str = Unreachable.kind
+    late: bool = field(default=False, compare=False)  # a time-out: the target may only be slow
+
+    def __str__(self) -> str:
+        return self.reason
+
+    @property
+    def has_untrusted_host_key(self) -> bool:
+        return self.kind in {HostKeyChanged.kind, HostKeyUnknown.kind}
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the machine has answered that nothing listens on the port."""
+        return "connection refused" in self.reason.lower()

@@ -1,0 +1,38 @@
+"""The ids of operations, which sort by time and are safe in paths, and the id of a member's data."""
+
+import re
+
+from ulid import ULID, base32
+
+# Operation ids: a kind and a ULID, so that ids sort by time and are safe in paths.
+
+ULID_LETTERS = base32.ENCODE
+SAFE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,99}")
+
+
+def is_operation_id(text: str) -> bool:
+    """Tell whether a text from outside may be used as the id of an operation, and so as the name of a folder."""
+    return SAFE_ID.fullmatch(text) is not None
+
+
+def format_operation_id(kind: str, at_ms: int, chance: int) -> str:
+    """Format an id such as `restore-01J…` from the start time and 80 random bits (`chance`)."""
+    return f"{kind}-{ULID.from_int(at_ms << 80 | chance)}"
+
+
+def parse_operation_time(operation: str) -> float:
+    """Read the start time in seconds from the ULID; ValueError if there is none."""
+    return ULID.from_str(operation.rpartition("-")[2]).timestamp
+
+
+# The id that a plan and a result give to the data of a member, as long as no store has a snapshot of it.
+
+PREFIX = "member:"
+
+
+def format_member_data_id(cluster: str, member: str) -> str:
+    return f"{cluster}/{PREFIX}{member}"
+
+
+def is_member_data(snapshot: str) -> bool:
+    return snapshot.partition("/")[2].startswith(PREFIX)

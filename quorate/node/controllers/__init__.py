@@ -1,1 +1,0 @@
-"""Keep the controllers of Kubernetes stopped, and tell which leases they take."""

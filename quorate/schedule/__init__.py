@@ -1,1 +1,0 @@
-"""What each schedule starts, and its names on the Temporal server."""

@@ -1,1 +1,0 @@
-"""Parse and format text: encodings, YAML, control characters, times, sizes, and the strings in records."""

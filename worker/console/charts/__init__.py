@@ -1,1 +1,0 @@
-"""The geometry of the pictures. Horizontal places are percentages, so that text keeps its size on a phone."""
