@@ -1,5 +1,5 @@
 """The name that tests/released imports from here; nothing there is ever changed."""
 
-from tests.support.demo_cluster import LIVE
+from tests.support.cluster.demo_cluster import LIVE
 
 __all__ = ["LIVE"]

@@ -26,19 +26,19 @@ from quorate.engine.operation import GivenApproval, OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.node.leftovers import Leftover
 from quorate.restore.tidy import LeftoverDecision
-from tests.support.backup_steps import BackupRun
-from tests.support.backup_with_bundle import BundleBackup, run_bundle_backup
-from tests.support.daemon_workers import run_daemon_workers, scheduled_settings
-from tests.support.demo_cluster import LIVE
-from tests.support.drill_workflow import SANDBOX_RESTORE, DrillActivities, drill_request
+from tests.support.backup.backup_steps import BackupRun
+from tests.support.backup.backup_with_bundle import BundleBackup, run_bundle_backup
+from tests.support.cluster.demo_cluster import LIVE
+from tests.support.continuous.moment_on_fakes import plan_moment
+from tests.support.daemon.daemon_workers import run_daemon_workers, scheduled_settings
+from tests.support.daemon.queues import STEPS_QUEUE
+from tests.support.drill.drill_workflow import SANDBOX_RESTORE, DrillActivities, drill_request
+from tests.support.drill.prove_workflow import API_SERVER_REQUEST, ProveActivities
 from tests.support.endings import ON_FENCED_MACHINES, ON_MACHINES, WITH_WORKERS, Ending, ended
-from tests.support.first_member_on_fakes import ONE_FIRST, FirstMemberOnFakes
-from tests.support.moment_on_fakes import plan_moment
 from tests.support.operations_on_fakes import OperationsOnFakes
-from tests.support.prove_workflow import API_SERVER_REQUEST, ProveActivities
-from tests.support.queues import STEPS_QUEUE
 from tests.support.recorded_plans import ON_RECORDED_PLANS
-from tests.support.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_hold
+from tests.support.restore.first_member_on_fakes import ONE_FIRST, FirstMemberOnFakes
+from tests.support.restore.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_hold
 from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill

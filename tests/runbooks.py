@@ -1,6 +1,6 @@
 """Write the console blocks of runbooks/ anew: `python -m tests.runbooks`."""
 
-from tests.support.runbook_commands import RUNBOOKS, make_console_blocks, rewrite_file, rewrite_page
+from tests.support.cli.runbook_commands import RUNBOOKS, make_console_blocks, rewrite_file, rewrite_page
 
 if __name__ == "__main__":
     blocks = make_console_blocks()

@@ -16,12 +16,12 @@ import pytest
 
 from quorate.common.errors import BadInput, Denied
 from quorate.inventory.stores import Store
-from tests.support.age_key_file import AgeKeyFile
 from tests.support.azurite import ACCOUNT, CONTAINER, Azurite, confine_to_loopback
-from tests.support.etcd_processes import run_etcd, run_restored_etcd
-from tests.support.fast_command import QUORATE
-from tests.support.in_process_cli import Capture, InProcessCli
-from tests.support.pages import read_page
+from tests.support.backup.age_key_file import AgeKeyFile
+from tests.support.cli.fast_command import QUORATE
+from tests.support.cli.in_process_cli import Capture, InProcessCli
+from tests.support.cli.pages import read_page
+from tests.support.etcd.etcd_processes import run_etcd, run_restored_etcd
 from tests.support.waiting import wait_until
 from worker.runtime.temporal_server import find_free_port
 from worker.service.doctor.check import WarningText

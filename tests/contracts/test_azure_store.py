@@ -19,7 +19,8 @@ from activities.adapters.stores.azure_store import BLOCK_BYTES, AzureStore, map_
 from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
 from quorate.common.incomplete_uploads import IncompleteUpload
 from quorate.inventory.stores import Azure
-from tests.support.azure_stand_ins import (
+from tests.support.azurite import Azurite, confine_to_loopback
+from tests.support.backup.azure_stand_ins import (
     Answer,
     Request,
     Version,
@@ -28,8 +29,7 @@ from tests.support.azure_stand_ins import (
     issue_token,
     serve_answers,
 )
-from tests.support.azurite import Azurite, confine_to_loopback
-from tests.support.store_checks import WORKS, rehearse
+from tests.support.backup.store_checks import WORKS, rehearse
 from worker.runtime.store_wiring import load_azure_stores
 from worker.runtime.temporal_server import find_free_port
 

@@ -48,7 +48,8 @@ from quorate.ports import EtcdClient
 from quorate.restore.undo import build_whole_log_command, count_client_writes
 from tests.fakes.database import blobs, of_revisions
 from tests.fakes.etcd import FakeCluster
-from tests.support.etcd_processes import (
+from tests.support.cli.pages import read_page
+from tests.support.etcd.etcd_processes import (
     ETCD_CLIENTS,
     MINORS,
     EtcdCluster,
@@ -58,7 +59,6 @@ from tests.support.etcd_processes import (
     read_restored_revision,
     run_etcd,
 )
-from tests.support.pages import read_page
 from tests.support.waiting import wait_until
 
 server = pytest.mark.server

@@ -11,7 +11,7 @@ from quorate.etcd.members import EtcdTarget
 from quorate.node.flags.unknown_flags import FLAG_ADDED_IN, FLAG_DROPPED_IN
 from quorate.node.programs.etcd_release import build_flag_trial, build_v2_tool_query
 from quorate.node.programs.temporary_etcd import CLIENT_PORT, TemporaryEtcd
-from tests.support.etcd_processes import MINORS, make_programs, prepare_etcd, run_etcd
+from tests.support.etcd.etcd_processes import MINORS, make_programs, prepare_etcd, run_etcd
 from tests.support.waiting import wait_until
 from worker.runtime.temporal_server import find_free_port
 

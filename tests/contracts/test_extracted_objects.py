@@ -12,9 +12,9 @@ from activities.drill.sandbox_session import ServedBackup
 from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
 from quorate.kubernetes.recreation import plan_recreation
 from quorate.undelete.extract import build_files
-from tests.support.control_plane_processes import ControlPlane, run_control_plane
 from tests.support.deployment_tools import find_tool
 from tests.support.e2e.shop_namespace import DEFINITION
+from tests.support.node.control_plane_processes import ControlPlane, run_control_plane
 from tests.support.waiting import wait_until
 from worker.cli.views.extract import render_extract_result
 from worker.service.backup.extract import ExtractResult, write_files

@@ -21,11 +21,11 @@ from deploy.lab.process import poll_until
 from quorate.continuous.changes import Transaction
 from quorate.continuous.leases import LeaseTimes
 from tests.fakes.store import MemoryStore
-from tests.support.age_key_file import AgeKeyFile
-from tests.support.change_log import append_log, build_change_log
-from tests.support.etcd_processes import ETCD_CLIENTS, EtcdCluster, make_programs, prepare_etcd
-from tests.support.folds import check_snapshot, ignore_progress
-from tests.support.journaled_writer import (
+from tests.support.backup.age_key_file import AgeKeyFile
+from tests.support.continuous.change_log import append_log, build_change_log
+from tests.support.continuous.folds import check_snapshot, ignore_progress
+from tests.support.etcd.etcd_processes import ETCD_CLIENTS, EtcdCluster, make_programs, prepare_etcd
+from tests.support.etcd.journaled_writer import (
     ETCD_FLAGS,
     LARGE_VALUE_BYTES,
     OPERATIONS_MAX,

@@ -23,8 +23,8 @@ from quorate.ports import RemoteNode, RemoteNodes
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import build_rename_command
 from tests.fakes.machine import FakeHosts, Machine, Unit
-from tests.support.data_directories import ignore_heartbeat
-from tests.support.demo_cluster import node as fake_node
+from tests.support.cluster.demo_cluster import node as fake_node
+from tests.support.node.data_directories import ignore_heartbeat
 from worker.inventory_file import load_settings
 
 

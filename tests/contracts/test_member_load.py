@@ -10,10 +10,10 @@ from activities.undelete.former_records import SnapshotListingClient
 from deploy.lab.process import poll_until
 from quorate.common.errors import Failed
 from quorate.etcd.consistency_checks import SMALL_DATABASE_BYTES
-from tests.support.addressed_cluster import Shell, open_shell
-from tests.support.etcd_processes import EtcdProcess, make_programs
-from tests.support.etcd_requests import measure_load, run_logging_etcd
-from tests.support.etcd_writer import EtcdWriter
+from tests.support.cluster.addressed_cluster import Shell, open_shell
+from tests.support.etcd.etcd_processes import EtcdProcess, make_programs
+from tests.support.etcd.etcd_requests import measure_load, run_logging_etcd
+from tests.support.etcd.etcd_writer import EtcdWriter
 
 pytestmark = pytest.mark.server
 READS_MAX = 1000  # of single keys; the follower reads the revision about once a second

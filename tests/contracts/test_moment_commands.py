@@ -29,18 +29,18 @@ from quorate.engine.step_results import TakenSnapshot
 from quorate.restore.moments import FOLD_STEP
 from quorate.restore.runbook import plan_restore
 from tests.fakes.store import MemoryStore
-from tests.support.age_key_file import AgeKeyFile
-from tests.support.backup_steps import AGE_CIPHER, BackupRun
-from tests.support.change_log import build_change_log, write_log
+from tests.support.backup.age_key_file import AgeKeyFile
+from tests.support.backup.backup_steps import AGE_CIPHER, BackupRun
+from tests.support.backup.manifests import BACKUP_TIME
+from tests.support.backup.signing import install_signing_key
+from tests.support.cli.in_process_cli import Capture, InProcessCli
 from tests.support.clock import ManualClock
-from tests.support.etcd_processes import ETCD_CLIENTS, make_programs, run_etcd, run_restored_etcd
-from tests.support.in_process_cli import Capture, InProcessCli
-from tests.support.journaled_writer import Gateway, JournaledWriter
-from tests.support.manifests import BACKUP_TIME
-from tests.support.restore_request import restore_request
-from tests.support.signing import install_signing_key
+from tests.support.cluster.stopped_clusters import CLUSTER_DOWN
+from tests.support.continuous.change_log import build_change_log, write_log
+from tests.support.etcd.etcd_processes import ETCD_CLIENTS, make_programs, run_etcd, run_restored_etcd
+from tests.support.etcd.journaled_writer import Gateway, JournaledWriter
+from tests.support.restore.restore_request import restore_request
 from tests.support.state_changes import change_state
-from tests.support.stopped_clusters import CLUSTER_DOWN
 
 pytestmark = pytest.mark.server
 

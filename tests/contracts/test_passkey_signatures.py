@@ -20,7 +20,7 @@ from quorate.common.ssh_signatures import (
 )
 from quorate.engine.approval import APPROVAL_NAMESPACE, build_signed_approval, check_passkey_origin
 from quorate.engine.passkeys import build_challenge, convert_der_signature, find_passkey_signer
-from tests.support.passkeys import ORIGIN, SoftwarePasskey, encode, run_shell
+from tests.support.console.passkeys import ORIGIN, SoftwarePasskey, encode, run_shell
 
 MESSAGE = "quorate-approve v1\ncluster demo\n"
 CHALLENGE = build_challenge(APPROVAL_NAMESPACE, MESSAGE)

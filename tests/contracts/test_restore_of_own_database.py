@@ -15,9 +15,9 @@ from quorate.node.data.own_database import OwnDatabase, find_damage, parse_statu
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command
-from tests.support.data_directories import RESTORE_COMMAND, ignore_heartbeat
-from tests.support.etcd_processes import EtcdCluster, make_programs, run_etcd
-from tests.support.local_node import LocalNode, LocalNodes
+from tests.support.etcd.etcd_processes import EtcdCluster, make_programs, run_etcd
+from tests.support.node.data_directories import RESTORE_COMMAND, ignore_heartbeat
+from tests.support.node.local_node import LocalNode, LocalNodes
 
 pytestmark = pytest.mark.server
 

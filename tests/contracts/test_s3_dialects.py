@@ -15,10 +15,8 @@ from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.backup.marks import Mark, MarkKind, write_mark
 from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Unreachable
 from quorate.inventory.stores import S3
-from tests.support.demo_cluster import SNAPSHOT_BYTES
-from tests.support.in_process_cli import Capture, InProcessCli
-from tests.support.manifests import manifest
-from tests.support.s3_dialects import (
+from tests.support.backup.manifests import manifest
+from tests.support.backup.s3_dialects import (
     LESS_THAN_VELERO,
     VELERO,
     allow_only,
@@ -26,9 +24,11 @@ from tests.support.s3_dialects import (
     refuse_conditions,
     refuse_conditions_and_checksums,
 )
-from tests.support.s3_fault_proxy import Fault, S3Request, S3Traffic, run_fault_proxy
-from tests.support.signing import SIGNING_KEY, sign_on_machine
-from tests.support.store_checks import WORKS, rehearse
+from tests.support.backup.s3_fault_proxy import Fault, S3Request, S3Traffic, run_fault_proxy
+from tests.support.backup.signing import SIGNING_KEY, sign_on_machine
+from tests.support.backup.store_checks import WORKS, rehearse
+from tests.support.cli.in_process_cli import Capture, InProcessCli
+from tests.support.cluster.demo_cluster import SNAPSHOT_BYTES
 
 pytestmark = pytest.mark.server
 PART = 5 << 20

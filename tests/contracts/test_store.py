@@ -21,8 +21,8 @@ from deploy.lab.binaries import VERSITYGW, make_recipe
 from quorate.common.errors import AlreadyThere, BadInput, Corrupt, Denied, Missing, QuorateError, Unreachable
 from quorate.ports import ObjectStore
 from tests.fakes.store import MemoryStore
-from tests.support.far_link import run_far_link
-from tests.support.s3_stores import PART_BYTES, open_s3_store
+from tests.support.backup.s3_stores import PART_BYTES, open_s3_store
+from tests.support.remote.far_link import run_far_link
 from worker.runtime.temporal_server import find_free_port
 
 SIZES = (0, 1, PART_BYTES - 1, PART_BYTES, PART_BYTES + 1, 2 * PART_BYTES, 3 * PART_BYTES + 12345)

@@ -15,10 +15,10 @@ from activities.continuous.log_upkeep import REMOVAL_KEYS, LogUpkeep
 from quorate.backup import store_costs as costs
 from quorate.backup.store_costs import JobCounts
 from quorate.backup.store_listing import list_hidden_objects
-from tests.support.change_log import append_log, make_transactions
-from tests.support.counted_site import CountedSite, run_counted_site
-from tests.support.fast_command import QUORATE
-from tests.support.s3_fault_proxy import S3Request
+from tests.support.backup.counted_site import CountedSite, run_counted_site
+from tests.support.backup.s3_fault_proxy import S3Request
+from tests.support.cli.fast_command import QUORATE
+from tests.support.continuous.change_log import append_log, make_transactions
 from tests.support.waiting import wait_until
 from worker.daemon.monitoring.pacing import DEFAULT_PACING
 from worker.inventory_file import load_settings

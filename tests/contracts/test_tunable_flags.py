@@ -11,7 +11,7 @@ from quorate.etcd.members import parse_vendor_version
 from quorate.etcd.tunable_flags import TUNABLE_FLAGS, parse_assignments, spell_flags
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.flags.flag_edit import SettingsEdit
-from tests.support.etcd_processes import MINORS, prepare_etcd
+from tests.support.etcd.etcd_processes import MINORS, prepare_etcd
 
 WORDS = """quota-backend-bytes=1.5GiB heartbeat-interval=60ms election-timeout=0.3s snapshot-count=7 log-level=info
     max-request-bytes=1GiB max-txn-ops=200 initial-corrupt-check=true corrupt-check-time=1h30m

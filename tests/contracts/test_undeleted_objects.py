@@ -23,9 +23,9 @@ from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.recreation import Recreation
 from quorate.remote.command import Ticket
 from quorate.undelete.comparison import compare_objects, name_object
-from tests.support.control_plane_processes import TOKEN, ControlPlane, run_control_plane
 from tests.support.deployment_tools import find_tool
 from tests.support.e2e.shop_namespace import DEFINITION
+from tests.support.node.control_plane_processes import TOKEN, ControlPlane, run_control_plane
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.server, pytest.mark.long]

@@ -13,8 +13,8 @@ import yaml
 
 from deploy.lab.process import poll_until
 from quorate.common.advice import decode_advice
-from tests.support.addressed_cluster import Shell, balance_ports, open_shell
-from tests.support.etcd_processes import EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
+from tests.support.cluster.addressed_cluster import Shell, balance_ports, open_shell
+from tests.support.etcd.etcd_processes import EtcdCluster, EtcdProcess, make_programs, prepare_etcd, run_etcd
 from worker.inventory_file import load_settings
 from worker.runtime.temporal_server import find_free_port
 

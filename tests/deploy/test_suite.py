@@ -129,11 +129,15 @@ def test_every_file_has_a_recorded_duration():
 
 
 def test_every_file_is_in_an_area():
-    assert [file for file in TEST_FILES if not list_file_areas(file)] == [], "add a word to suite/areas.py"
+    assert [file for file in TEST_FILES if not list_file_areas(file)] == [], "move it into a folder"
 
 
 def test_area_has_its_files_and_its_stages_of_the_journeys():
-    ids = ["e2e/test_revert.py::test_a", "journeys/test_k3s.py::test_commands_of_changes", "e2e/test_auth.py::test_a"]
+    ids = [
+        "e2e/undelete/test_revert.py::test_a",
+        "journeys/test_k3s.py::test_commands_of_changes",
+        "e2e/restore/test_auth.py::test_a",
+    ]
     assert [is_in_area(ListedTest(f"tests/{each}"), "undelete") for each in ids] == [True, True, False]
 
 

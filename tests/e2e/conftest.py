@@ -12,7 +12,7 @@ from tests.support.e2e.k3s_lab import run_k3s_lab
 from tests.support.e2e.labs import run_daemon, run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.rolling_work import name_authority
-from tests.support.etcd_processes import EtcdCluster, prepare_etcd
+from tests.support.etcd.etcd_processes import EtcdCluster, prepare_etcd
 from worker.runtime.temporal_server import find_free_port, is_port_open
 
 

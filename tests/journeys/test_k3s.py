@@ -6,7 +6,7 @@ from deploy.lab.k3s import list_pod_processes
 from deploy.lab.k3s_program import ETCD_VERSION
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.k3s_lab import run_k3s_lab
-from tests.support.etcd_mirror import serve_etcd_release
+from tests.support.etcd.etcd_mirror import serve_etcd_release
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
 

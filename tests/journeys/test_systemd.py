@@ -19,15 +19,15 @@ from deploy.lab.quorate_yaml import build_authority_entry
 from deploy.lab.ready import connect_etcd
 from deploy.lab.wreck import read_node_file, run_checked
 from tests.support.browser import PHONE, add_authenticator
+from tests.support.console.passkeys import read_auditor_commands, run_shell
 from tests.support.e2e.backup_policy import find_stored_objects
 from tests.support.e2e.inventory_edits import temporary_fields
 from tests.support.e2e.journey import begin_journey
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.new_site import blank_spares
 from tests.support.e2e.undone_restore import slow_command
-from tests.support.passkeys import read_auditor_commands, run_shell
+from tests.support.monitoring.webhook_server import run_webhook_server
 from tests.support.waiting import wait_until
-from tests.support.webhook_server import run_webhook_server
 
 pytestmark = pytest.mark.lab
 DATA_DIR = "/var/lib/etcd/default"

@@ -15,7 +15,7 @@ from deploy.lab.load import encode_base64
 from deploy.lab.page_cache import evict_database, measure_cached_bytes
 from deploy.lab.process import poll_until
 from quorate.kubernetes.stored_objects import decode_stored_object
-from tests.support.etcd_processes import run_etcd
+from tests.support.etcd.etcd_processes import run_etcd
 
 RECORDS = 1250
 REGISTRY = {"key": encode_base64(b"/registry/"), "range_end": encode_base64(b"/registry0")}

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from activities.continuous.log_upkeep import LogUpkeep
-from tests.support.in_process_cli import Capture
-from tests.support.released import LOG_VERSIONS, mark_middle_versions, sample, unpack_home
-from tests.support.released_cli import ReleasedCli
-from tests.support.released_log import Journal, read_journal, serve_snapshot
+from tests.support.cli.in_process_cli import Capture
+from tests.support.released.released_cli import ReleasedCli
+from tests.support.released.released_log import Journal, read_journal, serve_snapshot
+from tests.support.released.sample_files import LOG_VERSIONS, mark_middle_versions, sample, unpack_home
 
 pytestmark = pytest.mark.slow
 # Since 0.3.0, a deletion includes the pods that follow it. Deleted keys with a lease, keys that were written during a

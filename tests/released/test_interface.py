@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.compatibility import refused_settings, refused_words
-from tests.support.interface import commands, names, promised_answers, schemas
-from tests.support.released import PROMISED_VERSIONS, RELEASED, VERSIONS, sample
+from tests.support.released.compatibility import refused_settings, refused_words
+from tests.support.released.interface import commands, names, promised_answers, schemas
+from tests.support.released.sample_files import PROMISED_VERSIONS, RELEASED, VERSIONS, sample
 from worker.scenarios import read_scenario
 
 SCENARIOS = sorted(RELEASED.glob("*/scenarios/*.yaml"))

@@ -25,8 +25,15 @@ from quorate.runbooks.row import Outcome
 from tests.factory import LIVE
 from tests.fences import Fences
 from tests.support.recorded_plans import find_plan
-from tests.support.released import RELEASED, VERSIONS, mark_middle_versions, read_json, sample, unpack_nodes
-from tests.support.restore_on_fakes import healthy_machine
+from tests.support.released.sample_files import (
+    RELEASED,
+    VERSIONS,
+    mark_middle_versions,
+    read_json,
+    sample,
+    unpack_nodes,
+)
+from tests.support.restore.restore_on_fakes import healthy_machine
 from tests.world import held, resolve
 
 OPERATIONS = [(version, kind) for version in VERSIONS for kind in sample(version, "nodes")["operations"]]

@@ -29,11 +29,14 @@ from quorate.engine.undeletion import UndeletedObjects
 from quorate.restore.adopt import PLAN_FILE, TAKEN_FILE, NodeTraces, find_adoption_point, parse_claim
 from quorate.runbooks.row import Lock
 from quorate.undelete.runbook import COMPARE_STEP, CREATE_STEP, UndeleteStepInput, encode_undeleted_objects
-from tests.support.etcd_processes import run_restored_etcd
-from tests.support.in_process_cli import Capture
-from tests.support.passkeys import read_auditor_commands, run_shell
-from tests.support.queues import NAMES, STEPS_QUEUE
-from tests.support.released import (
+from tests.support.cli.in_process_cli import Capture
+from tests.support.console.passkeys import read_auditor_commands, run_shell
+from tests.support.daemon.queues import NAMES, STEPS_QUEUE
+from tests.support.daemon.temporal_worker import build_worker
+from tests.support.etcd.etcd_processes import run_restored_etcd
+from tests.support.released.released_cli import ReleasedCli
+from tests.support.released.released_log import serve_snapshot
+from tests.support.released.sample_files import (
     BLOG,
     FENCE_VERSIONS,
     FENCED_CONFIG_MAP,
@@ -44,9 +47,6 @@ from tests.support.released import (
     unpack_nodes,
     unpack_running_home,
 )
-from tests.support.released_cli import ReleasedCli
-from tests.support.released_log import serve_snapshot
-from tests.support.temporal_worker import build_worker
 from worker.daemon.temporal.registry import WORKFLOWS
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.service.records.signed_approvals import RecordedApproval

@@ -14,9 +14,9 @@ from quorate.backup.signers import read_signer
 from quorate.engine.operation_records import get_type_adapter
 from quorate.engine.plan import Plan
 from quorate.restore.adopt import PLAN_FILE
-from tests.support.compatibility import missing_fields
-from tests.support.released import HOMES, SAMPLES, VERSIONS, mark_middle_versions, sample, unpack_home
-from tests.worker.test_cli import Capture
+from tests.support.released.compatibility import missing_fields
+from tests.support.released.sample_files import HOMES, SAMPLES, VERSIONS, mark_middle_versions, sample, unpack_home
+from tests.worker.cli.test_cli import Capture
 from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring

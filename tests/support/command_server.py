@@ -1,6 +1,6 @@
 """Fork a `quorate` command for every request: the imports, most of the time of a command, are made once.
 
-Started by `tests.support.fast_command`, which sends arguments, folder and environment with the files to write to.
+Started by `tests.support.cli.fast_command`, which sends arguments, folder and environment with the files to write to.
 """
 
 import gc

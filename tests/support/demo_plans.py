@@ -19,7 +19,7 @@ from quorate.node.programs.temporary_etcd import TemporaryEtcd
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.restore import replace_member
 from quorate.restore.runbook import REHEARSAL_STEPS, RESTORE_STEPS, add_node_steps, order_restore_steps
-from tests.support.demo_cluster import COMPRESSED_SNAPSHOT, DATABASE_BYTES, LIVE, SNAPSHOT_BYTES, node
+from tests.support.cluster.demo_cluster import COMPRESSED_SNAPSHOT, DATABASE_BYTES, LIVE, SNAPSHOT_BYTES, node
 
 
 def node_plan(name: str, control: tuple[SystemdUnit, ...] = ()) -> NodePlan:

@@ -30,10 +30,14 @@ from quorate.node.leftovers import Leftover
 from quorate.ports import StoredObject
 from quorate.restore.tidy import LeftoverDecision
 from tests.fakes.store import MemoryStore, MemoryStores
-from tests.support.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster, replace_trailer, seal_record
-from tests.support.daemon_workers import run_daemon_workers, scheduled_settings
-from tests.support.demo_cluster import LIVE
-from tests.support.drill_workflow import (
+from tests.support.backup.backup_steps import STORE_SETTINGS, BackupRun, filled_cluster, replace_trailer, seal_record
+from tests.support.backup.two_backups import TwoBackups
+from tests.support.cluster.demo_cluster import LIVE
+from tests.support.daemon.daemon_workers import run_daemon_workers, scheduled_settings
+from tests.support.daemon.queues import STEPS_QUEUE, STREAMS_QUEUE
+from tests.support.daemon.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
+from tests.support.daemon.temporal_worker import build_worker
+from tests.support.drill.drill_workflow import (
     CONTROL_PLANE_LOSS,
     LEADER_FAILOVER,
     STEADY_CHECKS,
@@ -44,17 +48,13 @@ from tests.support.drill_workflow import (
     drill_request,
     wait_for_step,
 )
+from tests.support.drill.prove_workflow import ProveActivities
 from tests.support.journal import MemoryJournal
-from tests.support.maintenance_on_fakes import MaintenanceOnFakes
 from tests.support.operations_on_fakes import OperationsOnFakes, node_leaves
-from tests.support.orphaned_restore import adopt_restore, orphan_restore
-from tests.support.prove_workflow import ProveActivities
-from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
-from tests.support.restore_commands import KEEP_DATA, START_ETCD, STOP_ETCD
-from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold, wait_for_phase
-from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
-from tests.support.temporal_worker import build_worker
-from tests.support.two_backups import TwoBackups
+from tests.support.restore.orphaned_restore import adopt_restore, orphan_restore
+from tests.support.restore.restore_commands import KEEP_DATA, START_ETCD, STOP_ETCD
+from tests.support.restore.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold, wait_for_phase
+from tests.support.rolling.maintenance_on_fakes import MaintenanceOnFakes
 from worker.service.schedules.wanted_schedules import list_wanted_schedules
 from workflows.backup import Backup
 from workflows.drill import Drill

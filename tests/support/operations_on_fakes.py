@@ -34,12 +34,12 @@ from quorate.restore.tidy import LeftoverDecision
 from quorate.rolling import maintain, rotate_certificates
 from quorate.runbooks.table import get_runbook
 from tests.fakes.machine import FakeHosts, Machine, Unit
-from tests.support.demo_cluster import LIVE, etcd_status, inventory
+from tests.support.backup.manifests import manifest
+from tests.support.cluster.demo_cluster import LIVE, etcd_status, inventory
+from tests.support.daemon.queues import STEPS_QUEUE
+from tests.support.daemon.request_changes import change_request
 from tests.support.demo_plans import snapshot_ref
-from tests.support.manifests import manifest
-from tests.support.queues import STEPS_QUEUE
-from tests.support.request_changes import change_request
-from tests.support.restore_on_fakes import RestoreOnFakes
+from tests.support.restore.restore_on_fakes import RestoreOnFakes
 from tests.support.state_changes import build_state
 from workflows.freeze import Freeze
 from workflows.lay import Lay

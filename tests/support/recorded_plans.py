@@ -25,11 +25,11 @@ from quorate.engine.plan import HoldChoice, Plan
 from quorate.engine.undeletion import Omission, UndeletedObjects
 from quorate.runbooks.table import find_runbook
 from quorate.undelete.runbook import CREATE_STEP, encode_undeleted_objects
+from tests.support.daemon.queues import STEPS_QUEUE
+from tests.support.daemon.temporal_worker import build_worker
 from tests.support.endings import Ending, Handle, decided, ended
-from tests.support.queues import STEPS_QUEUE
-from tests.support.released import HISTORIES, RELEASED, read_json
-from tests.support.restore_on_fakes import RestoreOnFakes, approve
-from tests.support.temporal_worker import build_worker
+from tests.support.released.sample_files import HISTORIES, RELEASED, read_json
+from tests.support.restore.restore_on_fakes import RestoreOnFakes, approve
 from worker.daemon.temporal.registry import WORKFLOWS
 
 SUCCESSES = {

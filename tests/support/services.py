@@ -14,7 +14,7 @@ from quorate.ports import EtcdClients, ObjectStores, RemoteNodes, SignatureVerif
 from tests.fakes.etcd import FakeCluster
 from tests.fakes.machine import FakeHosts
 from tests.fakes.store import MemoryStore, MemoryStores
-from tests.support.signing import OWN_SIGNERS, SIGNING_KEY
+from tests.support.backup.signing import OWN_SIGNERS, SIGNING_KEY
 
 
 def memory_services(

@@ -15,7 +15,7 @@ def test_operation_is_planned_started_held_and_resolved_without_the_command_line
     temporal_binary: Path, tmp_path: Path
 ) -> None:
     """The front end has a process of its own, because other tests import the command line into this one."""
-    command = (sys.executable, "-m", "tests.support.restore_through_service", temporal_binary, tmp_path)
+    command = (sys.executable, "-m", "tests.support.restore.restore_through_service", temporal_binary, tmp_path)
     process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=240, check=False)
     assert process.returncode == 0, process.stderr
     report = json.loads(process.stdout.splitlines()[-1])

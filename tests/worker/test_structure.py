@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.demo_cluster import INVENTORY
+from tests.support.cluster.demo_cluster import INVENTORY
 from tests.support.loaded_modules import list_loaded_modules
-from tests.support.sample_reports import GOLDEN
+from tests.support.report.sample_reports import GOLDEN
 
 ROOT = Path(__file__).parents[2]
 KNOW_STORE_KINDS = ("quorate/inventory/stores.py", "activities/adapters/stores/")

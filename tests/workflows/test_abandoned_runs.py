@@ -10,7 +10,7 @@ from temporalio.api.enums.v1 import EventType
 from temporalio.worker import Worker
 
 from tests.support.repository import ROOT
-from tests.support.restore_on_fakes import RestoreOnFakes
+from tests.support.restore.restore_on_fakes import RestoreOnFakes
 from workflows.restore import Restore
 
 

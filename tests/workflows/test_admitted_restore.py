@@ -28,12 +28,12 @@ from quorate.engine.plan import Gate, HoldChoice
 from quorate.engine.temporal_names import ServerNames
 from quorate.inventory.parser import parse_inventory
 from tests.fakes.machine import FakeHosts
-from tests.support.edited_inventory import format_inventory
-from tests.support.orphaned_restore import find_orphan, orphan_restore
-from tests.support.planning_daemon import PlanningDaemon, run_planning_daemon
-from tests.support.queues import STEPS_QUEUE
-from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
-from tests.support.restore_through_service import wrap_wiring
+from tests.support.daemon.edited_inventory import format_inventory
+from tests.support.daemon.planning_daemon import PlanningDaemon, run_planning_daemon
+from tests.support.daemon.queues import STEPS_QUEUE
+from tests.support.restore.orphaned_restore import find_orphan, orphan_restore
+from tests.support.restore.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
+from tests.support.restore.restore_through_service import wrap_wiring
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.temporal.admission import AdmissionActivity
 from worker.daemon.temporal.registry import WORKFLOWS, find_replay_difference

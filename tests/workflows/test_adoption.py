@@ -26,16 +26,16 @@ from quorate.restore.adopt import (
 )
 from quorate.restore.undo import describe_data_locations
 from quorate.runbooks.row import Outcome
-from tests.support.demo_cluster import LIVE
+from tests.support.cluster.demo_cluster import LIVE
 from tests.support.demo_plans import plan
-from tests.support.orphaned_restore import (
+from tests.support.restore.orphaned_restore import (
     FREEZING_COMMANDS,
     adopt_restore,
     find_orphan,
     list_finished_hosts,
     orphan_restore,
 )
-from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
+from tests.support.restore.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
 from workflows.restore import Restore
 
 KEPT = f"{LIVE}.before-restore-1"

@@ -68,7 +68,7 @@ from tests.fakes import database
 from tests.fakes.etcd import CLUSTER, NAMES, FakeCluster, member_status
 from tests.fakes.machine import FakeHosts, Machine, Unit
 from tests.fakes.store import MemoryStore
-from tests.support.backup_steps import (
+from tests.support.backup.backup_steps import (
     HEALTHY_MEMBERS,
     STORE_SETTINGS,
     BackupRun,
@@ -77,10 +77,10 @@ from tests.support.backup_steps import (
     replace_trailer,
     seal_record,
 )
-from tests.support.demo_cluster import inventory
-from tests.support.etcd_processes import ETCD_CLIENTS, MINORS, run_etcd, run_restored_etcd
-from tests.support.queues import STREAMS_QUEUE
-from tests.support.temporal_worker import build_worker
+from tests.support.cluster.demo_cluster import inventory
+from tests.support.daemon.queues import STREAMS_QUEUE
+from tests.support.daemon.temporal_worker import build_worker
+from tests.support.etcd.etcd_processes import ETCD_CLIENTS, MINORS, run_etcd, run_restored_etcd
 from workflows.backup import Backup
 
 pytestmark = pytest.mark.slow

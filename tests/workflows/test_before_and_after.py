@@ -9,7 +9,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from quorate.cluster.comparison.observations import RUNNING, Kind, Look, Observation
 from tests.support.operations_on_fakes import OperationsOnFakes
-from tests.support.restore_on_fakes import FakeComparison, RestoreOnFakes, wait_for_phase
+from tests.support.restore.restore_on_fakes import FakeComparison, RestoreOnFakes, wait_for_phase
 
 pytestmark = pytest.mark.server
 

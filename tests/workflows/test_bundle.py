@@ -44,8 +44,8 @@ from quorate.node.facts.processes import NodeProcess, NodePrograms
 from quorate.node.tar_archive import build_tar_command, unpack_tar
 from tests.fakes.machine import Unit
 from tests.fakes.store import MemoryStore
-from tests.support.backup_steps import AGE_CIPHER, BackupRun, seal_record
-from tests.support.backup_with_bundle import (
+from tests.support.backup.backup_steps import AGE_CIPHER, BackupRun, seal_record
+from tests.support.backup.backup_with_bundle import (
     BUNDLE_REQUEST,
     ENCRYPTION_KEY,
     ETCD_CA,
@@ -58,9 +58,9 @@ from tests.support.backup_with_bundle import (
     snapshot_steps,
     unpack_bundle,
 )
-from tests.support.demo_cluster import INVENTORY
-from tests.support.in_process_cli import InProcessCli
-from tests.support.signing import install_signing_key
+from tests.support.backup.signing import install_signing_key
+from tests.support.cli.in_process_cli import InProcessCli
+from tests.support.cluster.demo_cluster import INVENTORY
 from workflows.backup import Backup
 
 pytestmark = pytest.mark.slow

@@ -9,10 +9,10 @@ from temporalio.testing import WorkflowEnvironment
 from quorate.engine.operation import OperationResult
 from quorate.engine.plan import HoldChoice
 from quorate.runbooks.table import get_exit_code
-from tests.support.maintenance_on_fakes import MaintenanceOnFakes, backup_request
-from tests.support.restore_on_fakes import resolve_hold, wait_for_hold
-from tests.support.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
-from tests.support.temporal_worker import build_worker
+from tests.support.daemon.running_workflow import SLEEPING_QUEUE, SleepingWorkflow
+from tests.support.daemon.temporal_worker import build_worker
+from tests.support.restore.restore_on_fakes import resolve_hold, wait_for_hold
+from tests.support.rolling.maintenance_on_fakes import MaintenanceOnFakes, backup_request
 
 pytestmark = [pytest.mark.slow, pytest.mark.server]
 

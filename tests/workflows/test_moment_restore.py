@@ -12,9 +12,9 @@ from quorate.continuous.log_moments import advise_revision
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
 from quorate.runbooks.row import Outcome
-from tests.support.moment_on_fakes import FOLDED_SNAPSHOT, MOMENT, plan_moment
-from tests.support.orphaned_restore import adopt_restore, find_orphan, orphan_restore
-from tests.support.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_approval_request
+from tests.support.continuous.moment_on_fakes import FOLDED_SNAPSHOT, MOMENT, plan_moment
+from tests.support.restore.orphaned_restore import adopt_restore, find_orphan, orphan_restore
+from tests.support.restore.restore_on_fakes import RestoreOnFakes, approve, resolve_hold, wait_for_approval_request
 
 pytestmark = pytest.mark.server
 

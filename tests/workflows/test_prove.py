@@ -30,11 +30,17 @@ from quorate.drill.sandbox.etcd_server import describe_proof_facts
 from quorate.drill.verdict import check_moment_served
 from tests.fakes.machine import FakeHosts, Machine
 from tests.fakes.store import MemoryStore
+from tests.support.backup.manifests import BACKUP_TIME, prod_manifest
+from tests.support.backup.signing import SIGNING_KEY
+from tests.support.drill.prove_workflow import (
+    API_SERVER_REQUEST,
+    PROVE_REQUEST,
+    SANDBOX_NODE,
+    SNAPSHOT_ID,
+    ProveActivities,
+)
 from tests.support.journal import MemoryJournal
-from tests.support.manifests import BACKUP_TIME, prod_manifest
-from tests.support.prove_workflow import API_SERVER_REQUEST, PROVE_REQUEST, SANDBOX_NODE, SNAPSHOT_ID, ProveActivities
 from tests.support.services import memory_services
-from tests.support.signing import SIGNING_KEY
 from workflows.prove import Prove
 
 MOMENT = Moment("prod/20261120T104500Z-90", "chain", 140, "hash", 1.0, 2.0)

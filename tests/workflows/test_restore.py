@@ -19,10 +19,10 @@ from quorate.engine.plan import HoldChoice
 from quorate.etcd.database.wal import ENTRY_RECORD
 from quorate.restore.extra_steps import omit_key_listing
 from quorate.runbooks.row import Outcome
-from tests.support.demo_cluster import LIVE
+from tests.support.cluster.demo_cluster import LIVE
 from tests.support.demo_plans import plan_with_authentication
-from tests.support.restore_commands import KEEP_DATA, PLACE_DATA, START_ETCD, STOP_ETCD
-from tests.support.restore_on_fakes import (
+from tests.support.restore.restore_commands import KEEP_DATA, PLACE_DATA, START_ETCD, STOP_ETCD
+from tests.support.restore.restore_on_fakes import (
     MEMBER_SNAPSHOT,
     RestoreOnFakes,
     approve,

@@ -14,15 +14,15 @@ from quorate.engine.record_layout import ADMISSION_FILE
 from quorate.runbooks.row import Outcome
 from tests.fakes.machine import start
 from tests.fakes.member_files import DAMAGED_PAGE, build_database, build_log
-from tests.support import first_member_on_fakes as endings
-from tests.support.demo_cluster import LIVE
+from tests.support.cluster.demo_cluster import LIVE
+from tests.support.daemon.queues import NAMES
 from tests.support.endings import Ending
-from tests.support.first_member_on_fakes import JOIN_COMMAND, TRIAL_COMMAND, FirstMemberOnFakes
-from tests.support.lost_quorum import DATABASE, LOG, POSITION, REVISION
-from tests.support.orphaned_restore import adopt_restore
-from tests.support.queues import NAMES
-from tests.support.restore_commands import KEEP_DATA, START_ETCD
-from tests.support.restore_on_fakes import approve, resolve_hold, wait_for_hold
+from tests.support.restore import first_member_on_fakes as endings
+from tests.support.restore.first_member_on_fakes import JOIN_COMMAND, TRIAL_COMMAND, FirstMemberOnFakes
+from tests.support.restore.lost_quorum import DATABASE, LOG, POSITION, REVISION
+from tests.support.restore.orphaned_restore import adopt_restore
+from tests.support.restore.restore_commands import KEEP_DATA, START_ETCD
+from tests.support.restore.restore_on_fakes import approve, resolve_hold, wait_for_hold
 
 pytestmark = pytest.mark.server
 

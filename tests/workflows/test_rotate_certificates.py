@@ -7,7 +7,7 @@ from temporalio.testing import WorkflowEnvironment
 
 from quorate.engine.plan import HoldChoice
 from tests.support.operations_on_fakes import OperationsOnFakes, node_leaves
-from tests.support.restore_on_fakes import resolve_hold, wait_for_hold
+from tests.support.restore.restore_on_fakes import resolve_hold, wait_for_hold
 
 pytestmark = pytest.mark.server
 

@@ -10,7 +10,7 @@ from temporalio.testing import WorkflowEnvironment
 from quorate.common.errors import Unreachable
 from quorate.engine.plan import HoldChoice
 from quorate.runbooks.row import Outcome
-from tests.support.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
+from tests.support.restore.restore_on_fakes import RestoreOnFakes, resolve_hold, wait_for_hold
 from worker.runtime.activity_status import read_activities
 
 pytestmark = pytest.mark.server

@@ -13,8 +13,8 @@ from temporalio.testing import WorkflowEnvironment
 from quorate.backup_runbooks.prune import PruneRequest, PruneStepInput
 from quorate.engine.operation_records import RecordFile
 from quorate.inventory.stores import Store
-from tests.support.queues import STREAMS_QUEUE
-from tests.support.temporal_worker import build_worker
+from tests.support.daemon.queues import STREAMS_QUEUE
+from tests.support.daemon.temporal_worker import build_worker
 from workflows.prune import Prune
 
 pytestmark = pytest.mark.server

@@ -24,13 +24,13 @@ from quorate.common.errors import BadInput
 from quorate.engine.operation_records import RecordFile
 from quorate.inventory.backup_policy import Retention
 from tests.fakes.store import MemoryStore
-from tests.support.backup_steps import STORE_SETTINGS
+from tests.support.backup.backup_steps import STORE_SETTINGS
+from tests.support.backup.manifests import BACKUP_TIME, prod_manifest
+from tests.support.backup.signing import SIGNING_KEY
+from tests.support.backup.two_backups import TwoBackups
+from tests.support.daemon.queues import STEPS_QUEUE, STREAMS_QUEUE
+from tests.support.daemon.temporal_worker import build_worker
 from tests.support.endings import deny_snapshots
-from tests.support.manifests import BACKUP_TIME, prod_manifest
-from tests.support.queues import STEPS_QUEUE, STREAMS_QUEUE
-from tests.support.signing import SIGNING_KEY
-from tests.support.temporal_worker import build_worker
-from tests.support.two_backups import TwoBackups
 from workflows.prune import Prune
 from workflows.verify import Verify
 

@@ -15,10 +15,10 @@ from quorate.backup_runbooks.verify import VerifyRequest, VerifyResult, VerifySt
 from quorate.common.errors import Unreachable
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.rules import diagnose_backups
-from tests.support.backup_steps import STORE_SETTINGS
-from tests.support.backup_with_bundle import BundleBackup
-from tests.support.cluster_states import HEALTHY
-from tests.support.distribution_clusters import RECIPIENT, build_inventory
+from tests.support.backup.backup_steps import STORE_SETTINGS
+from tests.support.backup.backup_with_bundle import BundleBackup
+from tests.support.cluster.cluster_states import HEALTHY
+from tests.support.cluster.distribution_clusters import RECIPIENT, build_inventory
 from worker.daemon.monitoring.fleet_observations import reduce_catalogue
 from worker.service.doctor.protection import check_site_loss
 

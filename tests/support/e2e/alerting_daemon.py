@@ -8,12 +8,12 @@ from typing import Any
 
 import yaml
 
-from tests.support.age_key_file import AgeKeyFile
+from tests.support.backup.age_key_file import AgeKeyFile
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.e2e.two_stores import StoreServer, run_store_server
-from tests.support.etcd_processes import EtcdCluster, run_etcd
+from tests.support.etcd.etcd_processes import EtcdCluster, run_etcd
+from tests.support.monitoring.webhook_server import WebhookServer, run_webhook_server
 from tests.support.waiting import wait_until
-from tests.support.webhook_server import WebhookServer, run_webhook_server
 from worker.state.daemon_notes import read_follower_states
 
 

@@ -12,7 +12,7 @@ from deploy.lab.lab import Lab
 from quorate.common.yaml_reader import FieldPath, read_yaml
 from quorate.inventory.parser import parse_inventory
 from quorate.inventory.writer import DECISION_MARK
-from tests.support.fast_command import run_quorate
+from tests.support.cli.fast_command import run_quorate
 
 PROTECTION = re.compile(r"stores\.|temporal\.binary|clusters\.[^.]+\.(backup|trust|environment|objectives)\b")
 

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from deploy.lab.lab import Lab, node_exec
+from tests.support.cli.fast_command import QUORATE
 from tests.support.e2e.inventory_edits import temporary_cluster_fields, temporary_fields
 from tests.support.e2e.quorate_cli import QuorateCli, run_on_node
-from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
 from tests.tools.robustness.acknowledged import hash_value
 

@@ -7,8 +7,8 @@ from typing import Any
 import yaml
 
 from activities.adapters.crypto.signatures import load_signing_key
+from tests.support.daemon.edited_inventory import merge_fields
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.edited_inventory import merge_fields
 
 
 def write_fields(quorate: QuorateCli, fields: dict[str, Any]) -> None:

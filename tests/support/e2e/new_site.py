@@ -9,8 +9,8 @@ from deploy.lab.age import OURS
 from deploy.lab.lab import Lab, Node, node_exec
 from deploy.lab.lost_site import NEW, build_init_arguments
 from deploy.lab.wreck import run_checked
+from tests.support.cli.fast_command import run_quorate
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.fast_command import run_quorate
 
 INIT_S = 240
 FAILING_MV = "/usr/local/sbin/mv"

@@ -6,8 +6,8 @@ import subprocess
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from tests.support.cli.fast_command import QUORATE
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.fast_command import QUORATE
 
 NEXT_LINE = re.compile(r"^\s*(?:next|your decision): (.+)$(?:\n +# (?!--)(.+))?", re.MULTILINE)
 OVERRIDE_WORDS = re.compile(r"--(override-gate|reason|break-glass|powered-off|incident|accept|as)\b|\bapprove\b")

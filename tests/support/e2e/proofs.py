@@ -4,8 +4,8 @@ import json
 import subprocess
 from typing import Any
 
+from tests.support.cli.fast_command import QUORATE
 from tests.support.e2e.quorate_cli import QuorateCli
-from tests.support.fast_command import QUORATE
 
 
 def start_proof(quorate: QuorateCli, what: str) -> subprocess.Popen[str]:

@@ -13,7 +13,7 @@ import yaml
 from deploy.lab.lab import Lab, Node, node_exec
 from deploy.lab.spec import S3, Etcd
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
-from tests.support.fast_command import QUORATE, run_quorate
+from tests.support.cli.fast_command import QUORATE, run_quorate
 
 DAEMON_RUNS = (0, 3)  # the exit codes of `up --detach`, with and without a backup
 LEFTOVERS = (

@@ -3,7 +3,7 @@
 import asyncio
 import time
 
-from tests.support.cluster_states import NO_ANSWER
+from tests.support.cluster.cluster_states import NO_ANSWER
 from tests.support.e2e import rolling_work as work
 from tests.support.e2e.quorate_cli import QuorateCli
 from worker.daemon.monitoring.remedy_watch import RemedyWatch, ServerOperations

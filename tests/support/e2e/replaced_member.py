@@ -12,7 +12,7 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.lab import Lab, Node
 from quorate.common.errors import QuorateError
 from quorate.etcd.members import EtcdStatus, EtcdTarget
-from tests.support.demo_cluster import LIVE
+from tests.support.cluster.demo_cluster import LIVE
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers, run_on_node
 from tests.support.waiting import wait_until
 

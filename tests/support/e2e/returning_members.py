@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from deploy.lab.lab import Lab, node_exec
-from tests.support.demo_cluster import LIVE
+from tests.support.cluster.demo_cluster import LIVE
 from tests.support.e2e.quorate_cli import run_on_node
 
 TLS_FLAGS = "--cacert=/etc/etcd/pki/ca.crt --cert=/etc/etcd/pki/server.crt --key=/etc/etcd/pki/server.key"

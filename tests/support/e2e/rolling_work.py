@@ -26,11 +26,11 @@ from deploy.lab.lab import Node, node_exec
 from deploy.lab.quorate_yaml import build_member_entry
 from deploy.lab.ready import api_identity
 from quorate.common.errors import QuorateError
+from tests.support.cli.fast_command import QUORATE
 from tests.support.e2e.lab_histories import record_history
 from tests.support.e2e.labs import run_daemon_with_backup, run_lab
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.e2e.replaced_member import etcd_target, hash_all_members, read_status
-from tests.support.fast_command import QUORATE
 from tests.support.waiting import wait_until
 
 SEED = 25

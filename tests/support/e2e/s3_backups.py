@@ -14,7 +14,7 @@ from pyrage import x25519
 from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
-from tests.support.etcd_processes import EtcdCluster, prepare_etcd
+from tests.support.etcd.etcd_processes import EtcdCluster, prepare_etcd
 from tests.support.waiting import wait_until
 
 

@@ -16,7 +16,7 @@ from deploy.lab import s3 as lab_s3
 from deploy.lab.binaries import VERSITYGW, make_recipe
 from deploy.lab.process import start_detached
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
-from tests.support.etcd_processes import EtcdCluster, run_etcd
+from tests.support.etcd.etcd_processes import EtcdCluster, run_etcd
 from tests.support.waiting import wait_until
 
 

@@ -29,7 +29,7 @@ from quorate.rolling.rotate_certificates import plan_rotation
 from quorate.rolling.scale import plan_scale
 from quorate.rolling.set_flags import FlagsContext, plan_set_flags
 from tests.support.fault_pairs.world import CERTIFICATE_FILE, MIB, STORE, Data, World
-from tests.support.rolling_states import row, unit_files
+from tests.support.rolling.rolling_states import row, unit_files
 
 type Words = tuple[str, ...]
 

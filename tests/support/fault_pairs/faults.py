@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from quorate.etcd.members import ListedMember
 from tests.support.fault_pairs.world import CORRUPT_CONTENTS, Data, World
-from tests.support.rolling_states import url
+from tests.support.rolling.rolling_states import url
 
 type Fault = Callable[[World, list[str]], None]
 

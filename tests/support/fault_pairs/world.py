@@ -23,9 +23,9 @@ from quorate.node.facts.probe import NodeState, PathState
 from quorate.node.flags.unknown_flags import record_flags
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.mounts import MissingMount
-from tests.support.demo_cluster import LIVE, etcd_status
-from tests.support.manifests import BACKUP_TIME, manifest
-from tests.support.rolling_states import ETCD_UNIT, etcd_node, row, settings, url
+from tests.support.backup.manifests import BACKUP_TIME, manifest
+from tests.support.cluster.demo_cluster import LIVE, etcd_status
+from tests.support.rolling.rolling_states import ETCD_UNIT, etcd_node, row, settings, url
 from tests.support.state_changes import build_state, change_state
 
 BACKUP_REVISION, REVISION = 5000, 5040

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import yaml
 
+from tests.support.cli.fast_command import QUORATE
 from tests.support.e2e.deleted_application import encrypt_secrets
 from tests.support.e2e.journey import Journey, begin_journey
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.quorate_cli import run_on_node
-from tests.support.fast_command import QUORATE
 from tests.support.mistakes.application import Shop, define_databases, run_shop
 from tests.support.mistakes.seeds import run_command
 from tests.support.waiting import wait_until

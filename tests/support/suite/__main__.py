@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from deploy.lab.errors import LabError
 from tests.support.lab_programs import make_lab_programs
 from tests.support.suite import long_tests, turns
-from tests.support.suite.areas import AREAS, is_in_area
+from tests.support.suite.areas import is_in_area, list_areas
 from tests.support.suite.durations import read_durations_s, record_durations
 from tests.support.suite.phases import LONG, PHASES, Phase, select_phase
 from tests.support.suite.plugin import ListedTest, group_by_file
@@ -30,7 +30,7 @@ def parse_options(words: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.support.suite")
     parser.add_argument("command", choices=("test", "test-rest", "test-long", "test-turn"))
     parser.add_argument("files", nargs="*")
-    parser.add_argument("--area", choices=AREAS, help="run every test of this area, of all commands")
+    parser.add_argument("--area", choices=list_areas(), help="run every test of this area, of all commands")
     parser.add_argument("--record", action="store_true", help="record the durations of the files that pass")
     parser.add_argument("--part", type=long_tests.Part.parse, default=long_tests.Part(), help="such as 2/8")
     parser.add_argument("--turn", type=int, help="its number; by default, the number of commits decides")

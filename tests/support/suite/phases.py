@@ -14,7 +14,7 @@ MAIN_FILES = (
     "tests/workflows/test_restore.py",
     "tests/contracts/test_store.py",
     "tests/contracts/test_host.py",
-    "tests/activities/test_ssh.py",
+    "tests/activities/adapters/test_ssh.py",
     "tests/released/*",
     "tests/journeys/test_systemd.py",
 )

@@ -2,8 +2,8 @@
 
 Each cluster is one etcd, which gets the leases of a control plane of three nodes: 1.9 writes a second. Requests are
 the lines of the S3 server's access log. No backup is scheduled. With one member, the follower makes no extra readings
-to notice silence. The run is too short for the hourly upkeep of the log; tests/activities/test_log_upkeep.py counts
-those requests for a log of a week.
+to notice silence. The run is too short for the hourly upkeep of the log;
+tests/activities/continuous/test_log_upkeep.py counts those requests for a log of a week.
 """
 
 import statistics

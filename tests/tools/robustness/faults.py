@@ -1,7 +1,7 @@
 """What can be done to a restore: each fault strikes once and is healed.
 
 `fill-disk` takes all but 4 MiB of the free space. A restore that stages meanwhile can use up that rest, and the
-running etcd then exits. That depends on timing, so `tests/e2e/test_failures.py` forces the case.
+running etcd then exits. That depends on timing, so `tests/e2e/restore/test_failures.py` forces the case.
 """
 
 import os

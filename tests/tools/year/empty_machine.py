@@ -14,7 +14,7 @@ import yaml
 
 from deploy.demo.workstation import KUBECONFIG, Workstation
 from deploy.lab.k3s_program import ETCD_VERSION
-from tests.support.etcd_mirror import serve_etcd_release
+from tests.support.etcd.etcd_mirror import serve_etcd_release
 from tests.tools.robustness.product import Product
 from tests.tools.year.site import CommandError
 

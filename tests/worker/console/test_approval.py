@@ -14,10 +14,10 @@ from quorate.engine.operation import GivenApproval
 from quorate.engine.passkeys import build_challenge, convert_assertion
 from quorate.monitoring.notifications import build_approval_notification, build_webhook_body
 from tests.support.browser import PHONE, add_authenticator, check_appearance
-from tests.support.passkeys import SoftwarePasskey, build_form_fields, read_auditor_commands, run_shell
-from tests.support.restore_on_fakes import approve, wait_for_approval_request
-from tests.support.sample_fleet import HOSTILE_TEXT
-from tests.support.steered_restore import LOSS, steer_restore
+from tests.support.console.passkeys import SoftwarePasskey, build_form_fields, read_auditor_commands, run_shell
+from tests.support.monitoring.sample_fleet import HOSTILE_TEXT
+from tests.support.restore.restore_on_fakes import approve, wait_for_approval_request
+from tests.support.restore.steered_restore import LOSS, steer_restore
 from worker.cli.views.recorded_outcome import render_record
 from worker.cli.views.terminal import ViewStyle
 from worker.service.backup.timeline_reader import list_operation_events

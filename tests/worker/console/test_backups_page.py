@@ -14,13 +14,13 @@ from playwright.async_api import expect
 from quorate.common.times import format_iso_time
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.stores import Store
+from tests.support.backup.manifests import manifest
 from tests.support.browser import PHONE, check_appearance
-from tests.support.console import run_console
-from tests.support.in_process_cli import InProcessCli
-from tests.support.kubernetes_changes import SECRET_VALUE
-from tests.support.manifests import manifest
-from tests.support.sample_fleet import HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
-from tests.support.sample_history import store_backup, store_day
+from tests.support.cli.in_process_cli import InProcessCli
+from tests.support.console.console_server import run_console
+from tests.support.continuous.kubernetes_changes import SECRET_VALUE
+from tests.support.monitoring.sample_fleet import HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
+from tests.support.report.sample_history import store_backup, store_day
 from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 

@@ -16,9 +16,9 @@ from quorate.inventory.machines import Component
 from quorate.inventory.policies import FaultKind
 from quorate.node.facts.probe import UnitState
 from tests.support.browser import PHONE, check_appearance
-from tests.support.cluster_states import HEALTHY, QUORUM_LOST
-from tests.support.console import run_fleet_console
-from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health, build_mixed_fleet
+from tests.support.cluster.cluster_states import HEALTHY, QUORUM_LOST
+from tests.support.console.console_server import run_fleet_console
+from tests.support.monitoring.sample_fleet import HOSTILE_TEXT, build_fleet, build_health, build_mixed_fleet
 from tests.support.state_changes import change_state
 from worker.service.diagnosis.cluster_health import summarize_health
 from worker.service.diagnosis.fleet import Fleet

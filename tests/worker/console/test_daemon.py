@@ -7,9 +7,9 @@ import socket
 import pytest
 from temporalio.testing import WorkflowEnvironment
 
-from tests.support.console import send_request
-from tests.support.demo_cluster import INVENTORY
-from tests.support.fast_command import run_quorate
+from tests.support.cli.fast_command import run_quorate
+from tests.support.cluster.demo_cluster import INVENTORY
+from tests.support.console.console_server import send_request
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.temporal_server import find_free_port, is_port_open

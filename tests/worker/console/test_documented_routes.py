@@ -4,7 +4,7 @@ import inspect
 import re
 from http import HTTPStatus
 
-from tests.support.documented_routes import DOCUMENTED_ROUTES, ROUTES_PAGE
+from tests.support.cli.documented_routes import DOCUMENTED_ROUTES, ROUTES_PAGE
 from tests.support.repository import ROOT
 from worker.console.app import list_routes
 from worker.console.errors import TITLE_BY_STATUS

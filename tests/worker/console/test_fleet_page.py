@@ -8,9 +8,9 @@ import pytest
 from playwright.async_api import expect
 
 from tests.support.browser import PHONE, check_appearance
-from tests.support.cluster_states import QUORUM_LOST
-from tests.support.console import run_fleet_console
-from tests.support.sample_fleet import (
+from tests.support.cluster.cluster_states import QUORUM_LOST
+from tests.support.console.console_server import run_fleet_console
+from tests.support.monitoring.sample_fleet import (
     HOSTILE_NAME,
     build_fleet,
     build_health,

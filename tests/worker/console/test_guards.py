@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.console import run_fleet_console
-from tests.support.sample_fleet import build_fleet, build_health
+from tests.support.console.console_server import run_fleet_console
+from tests.support.monitoring.sample_fleet import build_fleet, build_health
 from tests.support.waiting import wait_until
 from worker.console import events, guards
 from worker.console.app import list_routes

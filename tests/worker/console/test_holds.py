@@ -6,9 +6,9 @@ import pytest
 
 from quorate.common.errors import DidNotConverge, Unreachable
 from tests.support.browser import PHONE, check_appearance
-from tests.support.restore_on_fakes import wait_for_hold, wait_for_phase
-from tests.support.sample_fleet import HOSTILE_TEXT, build_open_operation
-from tests.support.steered_restore import steer_restore
+from tests.support.monitoring.sample_fleet import HOSTILE_TEXT, build_open_operation
+from tests.support.restore.restore_on_fakes import wait_for_hold, wait_for_phase
+from tests.support.restore.steered_restore import steer_restore
 from worker.service.operations.waiting import build_held_error
 
 pytestmark = [pytest.mark.server, pytest.mark.slow]

@@ -14,10 +14,10 @@ from quorate.engine.operation import Hold
 from quorate.etcd.revision_clock import NO_QUORUM, RevisionSample, find_outages
 from quorate.report.time_format import format_elapsed
 from tests.support.browser import check_appearance
-from tests.support.console import run_console
-from tests.support.in_process_cli import InProcessCli
-from tests.support.sample_fleet import SettableFleetSource, build_fleet, build_health
-from tests.support.sample_history import DAY_S, store_backup, store_day
+from tests.support.cli.in_process_cli import InProcessCli
+from tests.support.console.console_server import run_console
+from tests.support.monitoring.sample_fleet import SettableFleetSource, build_fleet, build_health
+from tests.support.report.sample_history import DAY_S, store_backup, store_day
 from worker.inventory_file import load_settings
 from worker.runtime.operation_status import OperationRun, OperationStatus
 from worker.service.records.operation_history import OperationHistory

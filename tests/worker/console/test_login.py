@@ -16,8 +16,8 @@ from quorate.common.errors import Denied, Unreachable
 from quorate.common.ssh_signatures import format_fingerprint
 from quorate.inventory.console_settings import Console
 from quorate.inventory.policies import Approval
-from tests.support.console import make_public_passkey, run_fleet_console, send_request
-from tests.support.sample_fleet import build_fleet, build_health
+from tests.support.console.console_server import make_public_passkey, run_fleet_console, send_request
+from tests.support.monitoring.sample_fleet import build_fleet, build_health
 from worker.console.guards import check_request, is_own_address
 from worker.console.request import Sessions
 from worker.runtime.temporal_server import find_free_port

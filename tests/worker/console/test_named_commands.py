@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.common.advice import Advice, decode_advice
-from tests.support.interface import commands
+from tests.support.released.interface import commands
 from worker.service.console.named_commands import add_actor
 
 

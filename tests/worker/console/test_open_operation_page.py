@@ -18,13 +18,13 @@ from quorate.engine.recovery_option import RecoveryOption
 from quorate.inventory.machines import Kubernetes
 from quorate.monitoring.notifications import build_approval_notification
 from tests.support.browser import PHONE, check_appearance
-from tests.support.cluster_states import QUORUM_LOST
-from tests.support.console import run_fleet_console
-from tests.support.daemon_workers import wait_for_answer
+from tests.support.cluster.cluster_states import QUORUM_LOST
+from tests.support.console.console_server import run_fleet_console
+from tests.support.daemon.daemon_workers import wait_for_answer
 from tests.support.demo_plans import plan_without_c, snapshot_ref
-from tests.support.recorded_restore import RecordedRestore, make_operation_id
-from tests.support.restore_on_fakes import approve, resolve_hold, wait_for_approval_request, wait_for_phase
-from tests.support.sample_fleet import HOSTILE_TEXT, build_fleet, build_health
+from tests.support.monitoring.sample_fleet import HOSTILE_TEXT, build_fleet, build_health
+from tests.support.restore.recorded_restore import RecordedRestore, make_operation_id
+from tests.support.restore.restore_on_fakes import approve, resolve_hold, wait_for_approval_request, wait_for_phase
 from worker.console.operation_cache import DETAIL_AGE_S
 
 pytestmark = [pytest.mark.server, pytest.mark.slow]

@@ -1,4 +1,4 @@
-"""The page of a plan, as far as it needs no node. tests/e2e/test_console_plans.py runs its commands."""
+"""The page of a plan, as far as it needs no node. tests/e2e/console/test_console_plans.py runs its commands."""
 
 import threading
 from dataclasses import replace
@@ -14,13 +14,13 @@ from quorate.engine.undeletion import Omission, Reversion, RevertItem, UndeleteC
 from quorate.inventory.models import Cluster
 from quorate.undelete.revert import plan_revert
 from tests.support.browser import check_appearance
-from tests.support.console import run_console
+from tests.support.cli.in_process_cli import InProcessCli
+from tests.support.console.console_server import run_console
+from tests.support.continuous.kubernetes_changes import SECRET_VALUE
 from tests.support.demo_plans import plan as build_demo_plan
-from tests.support.in_process_cli import InProcessCli
-from tests.support.kubernetes_changes import SECRET_VALUE
-from tests.support.lost_quorum import LostQuorum
-from tests.support.sample_fleet import SettableFleetSource, build_fleet, build_health
-from tests.support.sample_history import store_day
+from tests.support.monitoring.sample_fleet import SettableFleetSource, build_fleet, build_health
+from tests.support.report.sample_history import store_day
+from tests.support.restore.lost_quorum import LostQuorum
 from worker.console.operation_view import build_plan_view
 from worker.console.pages.plan import PLAN_THREADS
 from worker.console.routes import link_plan

@@ -13,10 +13,16 @@ from quorate.drill.coverage import DrillCoverage
 from quorate.monitoring.metrics import RunOutcome
 from quorate.runbooks.row import DrillVerdict
 from tests.support.browser import check_appearance
-from tests.support.console import run_console, run_fleet_console
-from tests.support.in_process_cli import InProcessCli
-from tests.support.sample_fleet import HOSTILE_NAME, HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
-from tests.support.sample_history import DAY_S, RESTORE, copy_real_records, record_drill
+from tests.support.cli.in_process_cli import InProcessCli
+from tests.support.console.console_server import run_console, run_fleet_console
+from tests.support.monitoring.sample_fleet import (
+    HOSTILE_NAME,
+    HOSTILE_TEXT,
+    SettableFleetSource,
+    build_fleet,
+    build_health,
+)
+from tests.support.report.sample_history import DAY_S, RESTORE, copy_real_records, record_drill
 from worker.inventory_file import load_settings
 from worker.service.diagnosis.cluster_summary import ClusterSummary
 from worker.service.diagnosis.fleet import Fleet

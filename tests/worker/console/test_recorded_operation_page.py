@@ -16,11 +16,11 @@ from temporalio.client import Client
 from quorate.engine.operation_records import encode_plan
 from quorate.report.seal import open_sealed_report
 from tests.support.browser import check_appearance
-from tests.support.console import run_fleet_console
+from tests.support.console.console_server import run_fleet_console
+from tests.support.monitoring.sample_fleet import build_fleet, build_health
 from tests.support.recorded_plans import list_recorded_operations
-from tests.support.released import VERSIONS, unpack_home
-from tests.support.sample_fleet import build_fleet, build_health
-from tests.support.sample_reports import GOLDEN, RECORDS
+from tests.support.released.sample_files import VERSIONS, unpack_home
+from tests.support.report.sample_reports import GOLDEN, RECORDS
 from worker.runtime.wiring import build_signatures
 
 pytestmark = pytest.mark.slow

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.support.browser import check_appearance
-from tests.support.console import run_fleet_console
-from tests.support.sample_fleet import build_fleet
-from tests.support.sample_reports import GOLDEN, RECORDS
+from tests.support.console.console_server import run_fleet_console
+from tests.support.monitoring.sample_fleet import build_fleet
+from tests.support.report.sample_reports import GOLDEN, RECORDS
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 

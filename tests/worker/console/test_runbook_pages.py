@@ -7,9 +7,9 @@ import pytest
 from playwright.async_api import expect
 
 from tests.support.browser import check_appearance
-from tests.support.console import run_fleet_console
-from tests.support.in_process_cli import InProcessCli
-from tests.support.sample_fleet import build_fleet
+from tests.support.cli.in_process_cli import InProcessCli
+from tests.support.console.console_server import run_fleet_console
+from tests.support.monitoring.sample_fleet import build_fleet
 from worker.console.pages.runbooks import load_page_index
 from worker.console.rendering import render_runbook
 from worker.service.pages import read_page_index

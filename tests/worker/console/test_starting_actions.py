@@ -7,13 +7,13 @@ from dataclasses import replace
 import pytest
 from playwright.async_api import expect
 
-from tests.support.backup_steps import BackupRun
+from tests.support.backup.backup_steps import BackupRun
 from tests.support.browser import PHONE, check_appearance
-from tests.support.console import run_console
-from tests.support.daemon_workers import run_daemon_workers
-from tests.support.demo_cluster import INVENTORY
-from tests.support.restore_through_service import wait_for_poller
-from tests.support.sample_fleet import HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
+from tests.support.cluster.demo_cluster import INVENTORY
+from tests.support.console.console_server import run_console
+from tests.support.daemon.daemon_workers import run_daemon_workers
+from tests.support.monitoring.sample_fleet import HOSTILE_TEXT, SettableFleetSource, build_fleet, build_health
+from tests.support.restore.restore_through_service import wait_for_poller
 from worker.__main__ import run_command_line
 from worker.daemon.temporal.schedules import reconcile_schedules
 from worker.inventory_file import load_settings
