@@ -10,8 +10,8 @@ from activities.cluster.queries import try_asking
 from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext, define_step
-from activities.streams.checksums import StreamChecksum
 from activities.streams.codecs import compress_zstd, encrypt_stream
+from activities.streams.pipeline import StreamChecksum
 from quorate.backup import bundle
 from quorate.backup.bundle import NODE_BYTES_MAX, NodeBundle, StoredBundle, build_bundle_script
 from quorate.backup.catalogue import join_key

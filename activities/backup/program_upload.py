@@ -15,9 +15,8 @@ from activities.engine.audited import AuditedHosts
 from activities.engine.deadlines import ignore_progress, start_deadline
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext
-from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.codecs import compress_zstd, decompress_zstd
-from activities.streams.pipeline import run_both
+from activities.streams.pipeline import StreamChecksum, drain_stream, run_both, verify_sha256
 from quorate.backup.catalogue import Manifest, read_small_object
 from quorate.backup.programs import (
     RECORD_SUFFIX,

@@ -19,8 +19,7 @@ from activities.engine.services import Services
 from activities.engine.step_context import StepContext, define_step
 from activities.engine.store_group import ask_stores
 from activities.engine.unsent_objects import UndeliveredFiles
-from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
-from activities.streams.pipeline import prefetch_chunks
+from activities.streams.pipeline import StreamChecksum, drain_stream, prefetch_chunks, verify_sha256
 from quorate.backup.catalogue import MANIFEST_FILE, BackupIndex, Manifest, join_key, parse_manifest, read_small_object
 from quorate.backup.marks import MarkKind, list_mark_names
 from quorate.backup.signatures import find_signature_problem

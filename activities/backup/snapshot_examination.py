@@ -8,9 +8,8 @@ from dataclasses import dataclass, field
 from activities.attempt import AttemptThreads
 from activities.cluster.queries import try_asking
 from activities.engine.services import Services
-from activities.streams.checksums import StreamChecksum, drain_stream
 from activities.streams.codecs import decompress_zstd, decrypt_stream
-from activities.streams.pipeline import prefetch_chunks
+from activities.streams.pipeline import StreamChecksum, drain_stream, prefetch_chunks
 from quorate.backup.programs import list_node_tools
 from quorate.backup.request import BackupRequest
 from quorate.backup_runbooks.backup import (

@@ -10,7 +10,7 @@ from activities.backup.snapshot_upload import SnapshotActivities, SnapshotToImpo
 from activities.cluster.snapshot_files import OpenedFile
 from activities.engine.services import StepTracker
 from activities.engine.step_context import begin_step
-from activities.streams.checksums import StreamChecksum, check_before_last
+from activities.streams.pipeline import StreamChecksum, check_before_last
 from quorate.backup.catalogue import BackupIndex, Manifest
 from quorate.backup.encryption_consent import needs_earlier_backups, refuse_first_unencrypted
 from quorate.backup.request import BackupRequest

@@ -34,10 +34,11 @@ from activities.cluster.queries import ask_all, try_asking
 from activities.engine.services import Services, StepTracker, track_nothing
 from activities.engine.step_context import StepContext, define_step
 from activities.engine.store_group import StoreGroup, ask_stores
-from activities.streams.checksums import StreamChecksum, drain_stream
 from activities.streams.codecs import ZSTD_LEVEL, compress_zstd
 from activities.streams.pipeline import (
+    StreamChecksum,
     StreamFilter,
+    drain_stream,
     prefetch_chunks,
     run_both,
 )

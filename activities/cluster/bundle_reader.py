@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from activities.streams.checksums import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.codecs import decompress_zstd, decrypt_stream
+from activities.streams.pipeline import StreamChecksum, drain_stream, verify_sha256
 from activities.streams.snapshot_reader import DamageCheck
 from quorate.backup.catalogue import Manifest, ManifestBundle
 from quorate.common.advice import advise

@@ -8,7 +8,7 @@ from typing import NoReturn
 
 from activities.continuous.change_log import ChangeLog
 from activities.continuous.fold_file import check_fold_room, open_backup_copy, open_database_copy, open_value_cache
-from activities.streams.checksums import check_before_last, drain_stream
+from activities.streams.pipeline import check_before_last, drain_stream
 from activities.streams.snapshot_reader import check_pages, feed_examination, read_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.backup.signers import TrustedSigners

@@ -15,7 +15,7 @@ from pydantic import TypeAdapter, ValidationError
 from activities.attempt import show_transfer
 from activities.durable_files import make_private_directory, replace_file
 from activities.engine.store_wrappers import StoreWrapper, merge_listings
-from activities.streams.checksums import StreamChecksum, drain_stream
+from activities.streams.pipeline import StreamChecksum, drain_stream
 from quorate.backup.catalogue import FOLD_FOLDER, MANIFEST_FILE, find_snapshot_directory
 from quorate.backup.store_listing import StoreGap, UndeliveredBackup, UndeliveredLog, list_store_gaps
 from quorate.common.converge import Heartbeat

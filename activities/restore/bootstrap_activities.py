@@ -7,9 +7,9 @@ from activities.cluster.bundle_reader import read_bundled_token
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, NodeStep, define_step
 from activities.restore.start_survey import examine_start, read_database_keys
-from activities.streams.checksums import verify_sha256
 from activities.streams.codecs import decompress_zstd, decrypt_stream
 from activities.streams.node_upload import send_to_node
+from activities.streams.pipeline import verify_sha256
 from activities.streams.snapshot_reader import DamageCheck
 from quorate.common.advice import advise
 from quorate.common.converge import Receipt, RemainingActs, require_success

@@ -8,9 +8,9 @@ from activities.attempt import track_transfer
 from activities.engine.services import Services
 from activities.engine.step_context import Facts, NodeStep, define_step
 from activities.restore.quorum_watch import QuorumWatch
-from activities.streams.checksums import verify_sha256
 from activities.streams.codecs import decompress_any, decrypt_stream
 from activities.streams.node_upload import FileSource, SharedReads, send_file, send_program, send_restore_tool
+from activities.streams.pipeline import verify_sha256
 from activities.streams.snapshot_reader import DamageCheck
 from quorate.cluster.outside_members import describe_opened_ports
 from quorate.common.advice import advise

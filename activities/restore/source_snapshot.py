@@ -15,10 +15,9 @@ from activities.continuous.moment_snapshot import FoldedSnapshot, open_snapshot
 from activities.engine.services import Services
 from activities.engine.step_context import ClusterStep, Facts, define_step
 from activities.engine.unsent_objects import UnsentSender
-from activities.streams.checksums import StreamChecksum
 from activities.streams.codecs import compress_zstd, encrypt_stream
 from activities.streams.node_upload import FileSource, send_file
-from activities.streams.pipeline import POLL_S, StreamFilter, prefetch_chunks
+from activities.streams.pipeline import POLL_S, StreamChecksum, StreamFilter, prefetch_chunks
 from quorate.backup.catalogue import (
     ENCRYPTED_SNAPSHOT_FILE,
     MANIFEST_FILE,

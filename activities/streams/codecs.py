@@ -8,7 +8,7 @@ from typing import IO, cast
 
 import zstandard
 
-from activities.streams.checksums import drain_stream
+from activities.streams.pipeline import drain_stream
 from quorate.common.errors import Corrupt
 from quorate.etcd.database.snapshot_check import PIECE_BYTES
 from quorate.ports import Cipher

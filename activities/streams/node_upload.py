@@ -8,9 +8,8 @@ from dataclasses import dataclass, field
 from itertools import chain
 
 from activities.attempt import show_transfer
-from activities.streams.checksums import verify_sha256
 from activities.streams.codecs import compress_gzip, compress_zstd, decompress_zstd
-from activities.streams.pipeline import skip_bytes
+from activities.streams.pipeline import skip_bytes, verify_sha256
 from quorate.common.converge import ActRun, Clock, Heartbeat, require_success
 from quorate.common.errors import CommandFailed, Unreachable
 from quorate.node.data.free_space import GZIP, UNPACK_GZIP, UNPACK_ZSTD, UNPACKED, ZSTD, IncomingFile

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
-from activities.streams.checksums import check_before_last, drain_stream, verify_sha256
 from activities.streams.codecs import decompress_zstd, decrypt_stream
+from activities.streams.pipeline import check_before_last, drain_stream, verify_sha256
 from quorate.backup.catalogue import Manifest, ManifestContent
 from quorate.common.errors import CommandFailed, Corrupt, Denied, QuorateError
 from quorate.etcd.database.bbolt import OTHER_PREFIXES, DatabaseContent

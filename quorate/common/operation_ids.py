@@ -1,10 +1,8 @@
-"""The ids of operations, which sort by time and are safe in paths, and the id of a member's data."""
+"""Ids of operations, and of the data of a member. The first are a kind and a ULID, so that they sort by time."""
 
 import re
 
 from ulid import ULID, base32
-
-# Operation ids: a kind and a ULID, so that ids sort by time and are safe in paths.
 
 ULID_LETTERS = base32.ENCODE
 SAFE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,99}")
@@ -21,8 +19,9 @@ def format_operation_id(kind: str, at_ms: int, chance: int) -> str:
 
 
 def parse_operation_time(operation: str) -> float:
-    """Read the start time in seconds from the ULID; ValueError if there is none."""
-    return ULID.from_str(operation.rpartition("-")[2]).timestamp
+    """Read the start time in seconds from the first ten letters of the ULID; ValueError if there is none."""
+    time_letters = operation.rpartition("-")[2][:10].zfill(10)
+    return ULID.from_str(time_letters.ljust(26, "0")).timestamp
 
 
 # The id that a plan and a result give to the data of a member, as long as no store has a snapshot of it.

@@ -378,7 +378,7 @@ class Sandbox(StrictModel):
     ssh: Ssh | None = None
     """It has the same fields as [the cluster's `ssh`](docs/reference/configuration.md#clustersnamessh). Without it,
     Quorate logs in as it does on the members."""
-    data_dir: AbsolutePath = "/var/lib/quorate/drill/sandbox/data"
+    data_dir: AbsolutePath = "/var/lib/quorate/sandbox/data"
     """Quorate restores the backup into this directory. It needs room for twice the size of a snapshot plus
     192 MiB, and for the programs that Quorate sends."""
     etcd: AbsolutePath = "/usr/local/bin/etcd"

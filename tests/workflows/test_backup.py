@@ -32,9 +32,8 @@ from activities.backup.snapshot_examination import ANSWER_S_MAX, NODES_S, Snapsh
 from activities.backup.snapshot_upload import get_streamed
 from activities.engine.interceptors import ErrorInterceptor, HeartbeatInterceptor, run_attempt
 from activities.engine.registration import collect_activities
-from activities.streams.checksums import drain_stream
 from activities.streams.codecs import compress_zstd, decompress_zstd
-from activities.streams.pipeline import prefetch_chunks
+from activities.streams.pipeline import drain_stream, prefetch_chunks
 from quorate.backup.catalogue import LiveKeyCounts, PageCounts, load_backup_index, load_manifests
 from quorate.backup.member_choice import choose_backup_member, list_member_problems
 from quorate.backup.request import build_backup_request

@@ -96,7 +96,7 @@ def test_busy_sandbox_error_names_owner_and_release_command() -> None:
         ActivityEnvironment().run(work.claim, ProveStepInput(PROVE_REQUEST, "claim", 2))
     command = str(caught.value).rpartition("release the sandbox: ")[2]
     assert command == replace(PROVE_REQUEST.trial, operation="prove-0").by_hand(SANDBOX_NODE)
-    assert "rm -f /var/lib/quorate/drill/sandbox/claim" in command
+    assert "rm -f /var/lib/quorate/sandbox/claim" in command
 
 
 async def failed(handle: WorkflowHandle[Prove, ProveResult]) -> ApplicationError:

@@ -84,14 +84,14 @@ def show_cluster(
     cli: CliContext, wiring: Wiring, cluster: str, separator: str | None = None, *, wait: bool = False
 ) -> int:
     """Survey the cluster once and print it. `separator` separates it from the previous output, if there is one."""
-    from worker.cli.views.status import render_cluster
+    from worker.cli.views.inspect import render_cluster
     from worker.service.diagnosis.cluster_health import (
         add_daemon_state,
         await_starting_processes,
         read_detailed_health,
     )
     from worker.service.diagnosis.overview import read_daemon_presence
-    from worker.service.json.overview import build_inspection_answer
+    from worker.service.json.health import build_inspection_answer
 
     if wait:
         await_starting_processes(wiring, cluster, print_warning)

@@ -21,7 +21,7 @@ from worker.cli.common.options import ClusterName, OutputOption, StoreName
 from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import REFUSED_EXIT
-from worker.service.requester import Requester
+from worker.service.inputs import Requester
 
 if TYPE_CHECKING:
     from quorate.common.advice import Advice

@@ -28,9 +28,8 @@ from worker.cli.common.operation_options import (
 from worker.cli.common.options import ClusterName, StoreName
 from worker.cli.views.terminal import format_next
 from worker.service.answer import Answer
-from worker.service.inputs import parse_duration_option
+from worker.service.inputs import check_confirmed_name, parse_duration_option
 from worker.service.json.results import ChangeAnswer
-from worker.service.requester import check_confirmed_name
 
 if TYPE_CHECKING:
     from worker.service.operations.plan_and_run import PlannedRequest

@@ -23,9 +23,8 @@ from worker.cli.snapshots_contents import browse, extract, pull, verify
 from worker.cli.views.backups import render_backup_list, render_prune_preview
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
-from worker.service.inputs import get_actor, parse_duration_option
+from worker.service.inputs import check_confirmed_name, get_actor, parse_duration_option
 from worker.service.json.backups import BackupAnswer, PruneAnswer, build_backup_list_answer
-from worker.service.requester import check_confirmed_name
 
 # `quorate snapshots protect` and `unprotect`: exclude a backup from retention, with a name and a reason.
 

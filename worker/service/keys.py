@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from activities.durable_files import create_file
-from activities.streams.checksums import drain_stream
+from activities.streams.pipeline import drain_stream
 from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.common.advice import NO_ADVICE, Advice, advise

@@ -12,10 +12,9 @@ from quorate.remote.command import Ticket
 from quorate.rolling.preflight import PREFLIGHT_GATES, PreflightPlan, SpeedFigure, add_machines
 from worker.runtime.wiring import Wiring
 from worker.service.answer import ABSENT, Answer, ErrorAnswer
-from worker.service.inputs import make_operation_id
+from worker.service.inputs import check_gates, make_operation_id
 from worker.service.operations.plans import describe_gates
 from worker.service.records.record_lookup import record_outcome
-from worker.service.requester import check_gates
 
 KIND = "preflight"
 MEASURED = "measured"

@@ -21,6 +21,7 @@ from worker.service.json import (
     backups,
     changes,
     drills,
+    health,
     open_operation,
     operations,
     overview,
@@ -32,7 +33,6 @@ from worker.service.json import (
     setup,
     undelete,
 )
-from worker.service.json import overview as health
 from worker.service.schedules import schedule_actions
 from worker.service.setup import etcd_fetch
 

@@ -7,7 +7,7 @@ import pytest
 
 import quorate.etcd.database.page_check
 from activities.backup.snapshot_examination import SnapshotExamination
-from activities.streams.checksums import drain_stream
+from activities.streams.pipeline import drain_stream
 from quorate.backup_runbooks.backup import SnapshotMeasurements
 from quorate.etcd.database.bbolt import COUNTED_MAX, OTHER_PREFIXES, PREFIXES_MAX
 from quorate.etcd.database.snapshot_check import join_blobs

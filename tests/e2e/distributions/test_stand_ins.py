@@ -18,9 +18,9 @@ from tests.support.e2e.stand_ins import HEALTHY, UNTRIED, add_secret, list_reada
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
+from worker.service.inputs import Requester
 from worker.service.operations.plan_and_run import make_plan
 from worker.service.operations.requests import build_request
-from worker.service.requester import Requester
 
 pytestmark = [pytest.mark.lab, pytest.mark.kubeadm]
 MOVED_ROOT = "/var/lib/edge"

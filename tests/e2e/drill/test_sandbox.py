@@ -168,7 +168,7 @@ def test_cancelled_proof_leaves_no_files_and_no_mark(apart: QuorateCli) -> None:
 @pytest.mark.parametrize(
     "event",
     [
-        "touch -d '-7 hours' /var/lib/quorate/drill/sandbox/data/*/alive",
+        "touch -d '-7 hours' /var/lib/quorate/sandbox/data/*/alive",
         "systemctl stop 'quorate-sandbox-*'; systemd-tmpfiles --remove --boot /etc/tmpfiles.d/quorate-sandbox.conf",
     ],
     ids=["silence", "boot"],
@@ -299,11 +299,11 @@ def runs(quorate: QuorateCli) -> list[dict[str, Any]]:
 @pytest.mark.long
 def test_proof_waits_for_busy_sandbox(apart: QuorateCli) -> None:
     snapshot, before, known = apart.backup()["snapshot"], there(apart), list_proof_operations(apart)
-    claim = "/var/lib/quorate/drill/sandbox/claim"
+    claim = "/var/lib/quorate/sandbox/claim"
     on_sandbox(apart, f"echo 'prove-other 5 1 start' > {claim}")
     with start_proof(apart, snapshot) as waiting:
         wait_until(lambda: has_begun_act(apart, known, "look"))
-        assert on_sandbox(apart, f"cat {claim}; ls /var/lib/quorate/drill/sandbox/data") == "prove-other 5 1 start"
+        assert on_sandbox(apart, f"cat {claim}; ls /var/lib/quorate/sandbox/data") == "prove-other 5 1 start"
         on_sandbox(apart, f"rm {claim}")
         answer, output = waiting.communicate(timeout=200)
     assert (waiting.returncode, json.loads(answer)["outcome"]) == (0, "proved"), answer + output
@@ -318,7 +318,7 @@ def test_proof_leftovers_are_a_finding_with_working_removal_command(apart: Quora
         with slow_command(apart, apart.lab.sandbox, "mv", "-T *etcd.part *"):
             wait_until(lambda: has_begun_act(apart, known, "etcd.part"))
             (operation,) = list_proof_operations(apart) - known
-            stuck = f"/var/lib/quorate/drill/sandbox/data/{operation}/stuck"
+            stuck = f"/var/lib/quorate/sandbox/data/{operation}/stuck"
             on_sandbox(apart, f"mkdir {stuck}; mount -t tmpfs none {stuck}")
         answer, output = waiting.communicate(timeout=200)
     result = json.loads(answer)

@@ -55,9 +55,9 @@ for to in SANDBOX/22 NODE/6443 NODE/2379; do
   said=$(LC_ALL=C nsenter --net=/proc/$p/ns/net bash -c "exec 3<>/dev/tcp/$to" 2>&1) && echo "reached $to" ||
     echo "tried ${said##*: }"
 done
-find /var/lib/quorate/drill/sandbox/data -mindepth 1 -maxdepth 1 -type d -perm /077 -printf 'readable %p\n'
-find /var/lib/quorate/drill/sandbox/data/*/api -type f ! -name '*.crt' -perm /077 -printf 'readable %p\n'
-ls -R /var/lib/quorate/drill/sandbox/data | grep -c encryption-provider-config | sed 's/^/keys /'
+find /var/lib/quorate/sandbox/data -mindepth 1 -maxdepth 1 -type d -perm /077 -printf 'readable %p\n'
+find /var/lib/quorate/sandbox/data/*/api -type f ! -name '*.crt' -perm /077 -printf 'readable %p\n'
+ls -R /var/lib/quorate/sandbox/data | grep -c encryption-provider-config | sed 's/^/keys /'
 echo ready
 """
 

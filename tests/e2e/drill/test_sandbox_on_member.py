@@ -35,7 +35,7 @@ resources:
     providers: [{{kms: {{apiVersion: v2, name: lab, endpoint: "unix://{KMS_SOCKET}"}}}}, {{identity: {{}}}}]
 """
 AFTER_A_CRASH = {
-    "silence": "touch -d '-10 minutes' /var/lib/quorate/drill/sandbox/data/*/alive",
+    "silence": "touch -d '-10 minutes' /var/lib/quorate/sandbox/data/*/alive",
     "boot": "systemd-tmpfiles --remove --boot /etc/tmpfiles.d/quorate-sandbox.conf",
 }
 SLOW_DISK = "strace -f -o /dev/null -e trace=fdatasync -e inject=fdatasync:delay_exit=300000 -p $(pidof etcd)"

@@ -66,7 +66,7 @@ def test_upgrade_is_rehearsed_in_the_sandbox_and_replaces_the_restore_tool_too(
     result = work.upgrade(changing, version, *release, kill=at_seeded_step)
     assert ("rehearse", "done") in {(step["id"], step["state"]) for step in result["steps"]}
     assert version in on_node(changing, list_members(changing)[0], "etcdutl version")
-    assert on_node(changing, changing.lab.sandbox, "ls -A /var/lib/quorate/drill/sandbox/data") == ""
+    assert on_node(changing, changing.lab.sandbox, "ls -A /var/lib/quorate/sandbox/data") == ""
 
 
 def test_new_authority_has_its_key_only_where_the_old_one_was(changing: QuorateCli) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.common.released_strings import PRINTED_TITLES, reword_step_title
 from quorate.engine.approved_plan import Step
+from quorate.runbooks.table import RUNBOOKS
 from tests.support.repository import ROOT
 
 
@@ -27,9 +28,8 @@ def test_title_is_reworded_and_keeps_its_member(title, printed):
 
 
 def test_every_reworded_title_stands_at_its_step_as_it_is_printed_and_no_former_one_does():
-    files = [
-        path for name in ("quorate/runbooks", "quorate/site", "workflows") for path in (ROOT / name).glob("*.py")
-    ]
+    folders = ("workflows", *{f"quorate/{each.subject}" for each in RUNBOOKS})
+    files = [path for name in folders for path in (ROOT / name).rglob("*.py")]
     texts = {
         node.value
         for path in files

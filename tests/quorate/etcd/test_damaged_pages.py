@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from activities.backup.snapshot_examination import SnapshotExamination
-from activities.streams.checksums import drain_stream
+from activities.streams.pipeline import drain_stream
 from quorate.common.errors import BadInput, Corrupt
 from quorate.continuous.fold import Fold
 from quorate.etcd.database.bbolt import PAGE_HEADER

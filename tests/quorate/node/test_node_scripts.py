@@ -24,7 +24,7 @@ from tests.support.node.node_scripts import find_scripts, find_shell_constants
 POD = "/etc/kubernetes/manifests/etcd.yaml"
 PROCESSES = ("etcd.service", POD, "k3s.service", "rke2-server.service", "k0scontroller.service")
 # Other code builds the whole script of these, so `build_composed_scripts` has an example of each.
-COMPOSED = {"commands.look", "commands.do", "fault.clear", "fault._run", "fault.compare"}
+COMPOSED = {"commands.look", "commands.do", "faults.clear", "faults._run", "faults.compare"}
 RUN_BY_BASH = ("speed_test._WRITES", "etcd_server.DISARM_SCRIPT", "etcd_server._RANGE")
 TEMPLATE_FIELDS = {"quorate.remote.guard._MOUNT_GUARD": {"script": build_mount_script(("/a b",)), "prefix": "a"}}
 ALLOWED = {
@@ -73,7 +73,7 @@ def test_shellcheck_has_no_warning_for_any_script(tmp_path):
     for name, constant in find_shell_constants():  # one that has not appeared is an argument of another script
         text = constant.format(**TEMPLATE_FIELDS[name]) if name in TEMPLATE_FIELDS else constant
         lines = [line[:30] for line in text.replace("%%", "%").splitlines() if len(line) > 20] or [text]
-        if "metadata_script" not in name and sum(each in whole for each in lines) < len(lines) / 2:
+        if "extracted_files" not in name and sum(each in whole for each in lines) < len(lines) / 2:
             scripts.append((name, text))
     for number, (place, text) in enumerate(scripts):
         shell = "bash" if place.endswith(RUN_BY_BASH) else "sh"

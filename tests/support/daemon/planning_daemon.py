@@ -30,10 +30,9 @@ from worker.daemon.temporal.task_queues import build_queue_workers
 from worker.inventory_file import load_settings
 from worker.runtime.namespace_ownership import read_ownership
 from worker.runtime.wiring import Wiring
-from worker.service.inputs import make_operation_id
+from worker.service.inputs import Requester, make_operation_id
 from worker.service.operations.daemon_query import fetch_daemon_plan
 from worker.service.operations.requests import build_request
-from worker.service.requester import Requester
 from workflows.admission import AdmissionInterceptor
 
 

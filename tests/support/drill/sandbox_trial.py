@@ -2,4 +2,4 @@
 
 from quorate.drill.sandbox.etcd_server import SandboxTrial
 
-TRIAL = SandboxTrial("/var/lib/quorate/drill/sandbox/data", "prove-1", "/usr/local/bin/etcd")
+TRIAL = SandboxTrial("/var/lib/quorate/sandbox/data", "prove-1", "/usr/local/bin/etcd")

@@ -5,7 +5,7 @@ from tests.support.e2e.rolling_work import on_node
 
 LEFTOVERS = """
 systemctl list-units --plain --no-legend 'quorate*'; pgrep -a '^sandbox-' || true
-ls -d /var/lib/quorate/drill/sandbox/data/* /var/lib/quorate/*/claim /etc/tmpfiles.d/quorate* \
+ls -d /var/lib/quorate/sandbox/data/* /var/lib/quorate/*/claim /etc/tmpfiles.d/quorate* \
   /run/systemd/system.control/quorate*/* 2>/dev/null || true
 """
 

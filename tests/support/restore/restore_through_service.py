@@ -23,12 +23,12 @@ from worker.inventory_file import Settings
 from worker.runtime.store_wiring import CLI_CHAIN
 from worker.runtime.temporal_connection import DATA_CONVERTER
 from worker.runtime.wiring import Wiring
+from worker.service.inputs import Requester
 from worker.service.json.plans import build_plan_answer
 from worker.service.operations.plan_and_run import Planner, plan_operation, run_planned_operation
 from worker.service.operations.requests import build_request
 from worker.service.operations.steering import control_operation
 from worker.service.operations.waiting import Waiting, follow_operation
-from worker.service.requester import Requester
 from worker.service.server_query import open_operations
 
 WAITING = Waiting(timeout_s=90, poll_s=0.1)

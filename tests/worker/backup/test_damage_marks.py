@@ -9,7 +9,7 @@ import pytest
 
 from activities.cluster.bundle_reader import read_bundle
 from activities.engine.store_wrappers import StoreWrapper
-from activities.streams.checksums import drain_stream
+from activities.streams.pipeline import drain_stream
 from activities.streams.snapshot_reader import read_snapshot
 from quorate.backup.catalogue import ManifestBundle, load_manifests
 from quorate.common.errors import Corrupt, Denied, Unreachable

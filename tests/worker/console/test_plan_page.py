@@ -26,7 +26,7 @@ from worker.console.pages.plan import PLAN_THREADS
 from worker.console.routes import link_plan
 from worker.inventory_file import load_settings
 from worker.service.console.plan_preview import find_plan_command
-from worker.service.requester import Requester
+from worker.service.inputs import Requester
 from worker.service.store_reads import GROUP_THREADS_MAX
 from worker.service.undelete.undelete import build_undelete_request
 

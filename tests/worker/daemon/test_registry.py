@@ -8,13 +8,12 @@ from pathlib import Path
 import pytest
 from temporalio import activity
 
-import quorate.runbooks
 from activities.engine.registration import Activities, collect_activities
 from quorate.engine.approved_plan import Step
 from quorate.engine.procedure import load_procedure
 from quorate.rolling.rolling_plan import BACKUP_STEP
 from quorate.runbooks.row import Runbook
-from quorate.runbooks.table import list_runbooks
+from quorate.runbooks.table import RUNBOOKS, list_runbooks
 from tests.support.cluster.demo_cluster import INVENTORY
 from worker.daemon.temporal.registry import list_step_activities, list_stream_activities
 from worker.inventory_file import load_settings
@@ -47,7 +46,8 @@ def test_every_step_of_a_runbook_is_registered_on_its_queue(wiring: Wiring, runb
 
 
 def test_steps_that_only_some_plans_have_are_registered(wiring: Wiring) -> None:
-    modules = pkgutil.iter_modules(quorate.runbooks.__path__, "quorate.runbooks.")
+    packages = [importlib.import_module(f"quorate.{name}") for name in {each.subject for each in RUNBOOKS}]
+    modules = [module for each in packages for module in pkgutil.walk_packages(each.__path__, f"{each.__name__}.")]
     values = [value for module in modules for value in vars(importlib.import_module(module.name)).values()]
     groups = (value if isinstance(value, tuple) else (value,) for value in values)
     verbs = list_verbs(step for group in groups for step in group if isinstance(step, Step))

@@ -56,8 +56,8 @@ from worker.daemon.temporal.schedules import ORPHANED_NOTE, reconcile_schedule, 
 from worker.inventory_file import Settings
 from worker.runtime.temporal_connection import read_search_attributes
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
+from worker.service.inputs import Requester
 from worker.service.operations.requests import build_request
-from worker.service.requester import Requester
 from worker.service.schedules.schedule_status import (
     ScheduleRun,
     ScheduleStatus,

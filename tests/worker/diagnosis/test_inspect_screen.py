@@ -22,11 +22,12 @@ from tests.support.cli.command_lines import API_SERVER_UNIT, cluster_with_api_se
 from tests.support.cluster.demo_cluster import LIVE, etcd_status
 from tests.support.state_changes import build_state, change_state
 from worker.cli.common.context import CliContext
-from worker.cli.views.status import render_cluster, render_overview
+from worker.cli.views.inspect import render_cluster
+from worker.cli.views.status import render_overview
 from worker.cli.views.terminal import TextColours, ViewStyle, measure_text, prepare_for_terminal, wrap_text
 from worker.service.diagnosis.cluster_health import ClusterHealth, summarize_health
 from worker.service.diagnosis.overview import Overview, ServerState
-from worker.service.json.overview import build_inspection_answer
+from worker.service.json.health import build_inspection_answer
 
 GIB, MIB = 2**30, 2**20
 HERE = CliContext()

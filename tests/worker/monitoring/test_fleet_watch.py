@@ -52,7 +52,8 @@ from worker.service.diagnosis.fleet_file import (
 )
 from worker.service.diagnosis.fresh_overview import build_overview
 from worker.service.diagnosis.overview import ServerState, build_fleet_overview
-from worker.service.json.overview import build_status_answer, read_recent_inspection
+from worker.service.json.health import read_recent_inspection
+from worker.service.json.overview import build_status_answer
 from worker.service.records.operation_history import FinishedOperation
 from worker.service.schedules.schedule_status import ScheduleStatus
 
@@ -262,7 +263,7 @@ def test_large_fleet_fits_one_screen_with_the_worst_first():
 
 
 def test_json_of_a_cluster_waits_for_a_survey_and_has_the_fields_of_inspect(cli, watch, monkeypatch):
-    monkeypatch.setattr("worker.service.json.overview.SURVEY_WAIT_S", 60)
+    monkeypatch.setattr("worker.service.json.health.SURVEY_WAIT_S", 60)
     watch.follow_inventory()
     shown = asyncio.run(read_recent_inspection(watch, "c11")).to_json()
     _, inspected = cli.json("inspect", "c11")

@@ -24,7 +24,7 @@ from worker.cli.common.options import (
 from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import format_next
 from worker.service.answer import Answer
-from worker.service.requester import Requester
+from worker.service.inputs import Requester
 
 if TYPE_CHECKING:
     from quorate.engine.options import RestoreOptions

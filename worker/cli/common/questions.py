@@ -9,7 +9,7 @@ from quorate.common.errors import BadInput, Detached, NotApproved
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_warning
 from worker.cli.views.terminal import get_columns, prepare_for_terminal, wrap_text
-from worker.service.requester import check_confirmed_name
+from worker.service.inputs import check_confirmed_name
 
 if TYPE_CHECKING:
     from worker.inventory_file import Settings

@@ -1,16 +1,14 @@
-"""Render the overview of all clusters, which fits one screen also for a large fleet, and the page of one cluster."""
+"""Render the overview of all clusters. That of a large fleet fits one screen, and has the worst clusters first."""
 
 from collections.abc import Iterator, Sequence
 
 from quorate.common.advice import Advice
 from quorate.common.errors import NoDaemon, StillRunning
-from quorate.common.quantities import format_seconds, format_size, join_first
-from quorate.common.times import format_utc_time
-from quorate.diagnosis.advisor import RUNNING_DAEMON, DaemonPresence, choose_next, is_restore_advised, list_causes
-from worker.cli.views.findings import render_ending, render_findings, render_whole_finding, wrap_quoted_lines
+from quorate.common.quantities import format_seconds, join_first
+from quorate.diagnosis.advisor import is_restore_advised, list_causes
+from worker.cli.views.findings import render_ending, render_findings, wrap_quoted_lines
 from worker.cli.views.open_operation import format_waiting
-from worker.cli.views.terminal import TextColours, ViewStyle, format_table, wrap_text
-from worker.service.diagnosis.cluster_health import ClusterHealth, summarize_health
+from worker.cli.views.terminal import ViewStyle, format_table, wrap_text
 from worker.service.diagnosis.cluster_summary import (
     UNKNOWN,
     ClusterSummary,
@@ -20,17 +18,6 @@ from worker.service.diagnosis.cluster_summary import (
 )
 from worker.service.diagnosis.fleet import FEW_CLUSTERS
 from worker.service.diagnosis.overview import Overview, advise_next, advise_next_for_fleet
-from worker.service.text.health import (
-    BACKUPS_SHOWN,
-    AlarmNames,
-    StateWord,
-    build_health_tables,
-    describe_log_state,
-    explain_missing_backups,
-    format_versions,
-)
-
-# Render the overview of all clusters. That of a large fleet fits one screen, and has the worst clusters first.
 
 HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RPO", "RPO NOW", "PROVED", "LAST DRILL", "RUNNING")
 SHORT_HEADINGS = ("CLUSTER", "STATE", "QUORUM", "NEWEST BACKUP", "RUNNING")
@@ -187,74 +174,3 @@ def render_degraded_backup(cluster: ClusterSummary, style: ViewStyle) -> str:
     lines = [wrap_quoted_lines(line, style.columns) for line in lines]
     lines.append("  what that means: quorate page degraded")
     return "\n".join(lines)
-
-
-# Render the health of one cluster as a page.
-
-
-def render_cluster(health: ClusterHealth, style: ViewStyle, daemon: DaemonPresence = RUNNING_DAEMON) -> str:
-    """Render members, nodes and backups, then findings, so that findings are still on the screen at the end."""
-    survey, paint, columns = health.survey, style.paint, style.columns
-    parts = [render_header(health, paint)]
-    for headings, *rows in build_health_tables(health).values():
-        cells = [[format_cell(each, paint) for each in row] for row in rows]
-        parts.append(format_table([[str(each).upper() for each in headings], *cells], columns=columns))
-    if survey.manifests:
-        parts.append(format_table(build_backup_rows(health), columns=columns))
-    else:
-        parts.append(explain_missing_backups(health))
-    if health.state == "FAIL" and health.notes and not style.is_verbose:
-        parts.append(wrap_text(format_notes(health), columns))
-    else:
-        parts += (render_whole_finding(health.name, each, style) for each in health.notes)
-    parts += render_findings(health.name, health.findings, style) if health.findings else ("no problems found",)
-    parts.append(render_ending(health.findings, choose_next(health.findings, daemon), style))
-    return "\n\n".join(filter(None, parts))
-
-
-def format_cell(text: str | None, paint: TextColours) -> str:
-    if isinstance(text, AlarmNames):
-        return paint(text, "red") or "-"
-    if isinstance(text, StateWord):
-        return paint.colour_state(text)
-    return "-" if text is None else text
-
-
-def format_notes(health: ClusterHealth) -> str:
-    """Name the notes on one line, so that the remedies of findings stay on the screen."""
-    ids = ", ".join(dict.fromkeys(each.id for each in health.notes))
-    return f"advice, not urgent: {ids}. To read it, add --verbose."
-
-
-def render_header(health: ClusterHealth, paint: TextColours) -> str:
-    context, survey, summary = health.context, health.survey, summarize_health(health)
-    lines = [
-        f"{paint(context.name, 'bold')}  {context.settings.environment}  {paint.colour_state(health.state)}",
-        f"cluster id {', '.join(survey.cluster_ids) or 'unknown'} · {format_utc_time(context.now)}",
-        format_versions(health),
-    ]
-    lines[0] += f"  quorum {summary.quorum.text}"
-    if state := describe_log_state(health):
-        lines.append(f"change log: {state}")
-    restore = "a restore with --at latest" if health.uses_log else "a restore"
-    rpo = [f"{restore} now loses {summary.format_loss()} of writes"] if health.loss else []
-    if health.survey.backups.proved_at:
-        rpo.append(f"proved by a restore {summary.format_restore_proof(context.now.timestamp())}")
-    elif not survey.store_error:
-        rpo.append("never proved by a restore")
-    return "\n".join([*lines, *([" · ".join(rpo)] if rpo else [])])
-
-
-def build_backup_rows(health: ClusterHealth) -> list[list[str]]:
-    manifests = list(reversed(health.survey.manifests))[:BACKUPS_SHOWN]
-    rows = [
-        [
-            each.id,
-            "unknown" if each.is_time_guessed else format_seconds(health.get_age_s(each.created_at)),
-            str(each.revision),
-            format_size(each.size_bytes),
-            each.outcome,
-        ]
-        for each in manifests
-    ]
-    return [["BACKUP", "AGE", "REVISION", "SIZE", "OUTCOME"], *rows]

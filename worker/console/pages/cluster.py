@@ -22,7 +22,7 @@ from worker.console.routes import Page, link_plan
 from worker.service.answer import Answer
 from worker.service.diagnosis.cluster_health import ClusterHealth
 from worker.service.diagnosis.cluster_summary import ClusterSummary, NewestBackup
-from worker.service.json.overview import read_recent_inspection
+from worker.service.json.health import read_recent_inspection
 from worker.service.text import health as health_text
 from worker.service.text.remedies import describe_remedy
 

@@ -12,7 +12,7 @@ from activities.cluster.bundle_reader import read_bundle
 from activities.continuous.moment_snapshot import FoldedSnapshot
 from activities.durable_files import create_file, remove_parts
 from activities.path_checks import path_exists
-from activities.streams.checksums import drain_stream
+from activities.streams.pipeline import drain_stream
 from quorate.backup.catalogue import Manifest
 from quorate.common.advice import advise
 from quorate.common.control_characters import show_on_one_line

@@ -24,10 +24,10 @@ from quorate.undelete.selection import list_wanted_keys
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.changes import read_deletion
+from worker.service.inputs import Requester
 from worker.service.operations.plan_and_run import make_plan
 from worker.service.operations.plans import has_only_overridable_gates, use_other_store
 from worker.service.operations.requests import build_request, choose_default_moment
-from worker.service.requester import Requester
 from worker.service.undelete.revert import RevertQuery, build_revert_request, prepare_revert
 from worker.service.undelete.undelete import SourceSearch, build_undelete_request, plan_undelete, use_source
 

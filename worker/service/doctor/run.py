@@ -41,8 +41,7 @@ from worker.service.doctor.protection import (
     check_unattended,
     warn_of_no_encryption,
 )
-from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates
-from worker.service.doctor.sandbox import check_sandbox
+from worker.service.doctor.restore import SILENCE_GATES, check_restore_gates, check_sandbox
 from worker.service.doctor.store import NO_LOCK, check_sas_end, check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.schedules.wanted_schedules import find_drill_mistakes

@@ -12,9 +12,8 @@ from quorate.drill.coverage import DrillCoverage
 from quorate.drill.scenario import Scenario
 from worker.inventory_file import Settings
 from worker.scenarios import find_scenario, list_shipped_scenarios, read_scenario, require_own_name
-from worker.service.inputs import make_operation_id
+from worker.service.inputs import check_confirmed_name, make_operation_id
 from worker.service.records.operation_history import read_drill_coverage
-from worker.service.requester import check_confirmed_name
 
 if TYPE_CHECKING:
     from quorate.drill.runbook import DrillRequest

@@ -38,8 +38,7 @@ from quorate.node.supervision.supervised_processes import (
 )
 from quorate.runbooks.table import get_runbook
 from worker.inventory_file import Settings
-from worker.service.inputs import get_actor, make_operation_id
-from worker.service.requester import Requester, check_break_glass, check_gates
+from worker.service.inputs import Requester, check_break_glass, check_gates, get_actor, make_operation_id
 
 HOST_NAME = re.compile(r"([a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*")
 

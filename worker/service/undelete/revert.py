@@ -32,8 +32,8 @@ from quorate.undelete.selection import select_fitting_keys
 from worker.inventory_file import Settings
 from worker.runtime.wiring import Wiring
 from worker.service.changes import explain_missing_log, iterate_search_spans, read_change
+from worker.service.inputs import Requester
 from worker.service.operations.requests import build_request
-from worker.service.requester import Requester
 
 LOG_WAIT_S, LOG_POLL_S = 15.0, 0.25
 

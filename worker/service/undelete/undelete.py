@@ -47,9 +47,9 @@ from worker.runtime.wiring import Wiring
 from worker.service.backup.lookup import find_discount_reasons, find_snapshot, find_snapshot_at, read_backup_index
 from worker.service.backup.pull import Progress
 from worker.service.changes import LEAD_S, iterate_search_spans, read_deletion, read_deletions
+from worker.service.inputs import Requester
 from worker.service.operations.requests import build_request
 from worker.service.records.record_lookup import read_last_outcome
-from worker.service.requester import Requester
 
 PLANNING_TITLES = {
     "find": "Find the last state before the deletion",
