@@ -18,11 +18,12 @@ from quorate.common.advice import Advice, advise
 from quorate.common.errors import BadInput
 from quorate.common.input_files import decode_file_text
 from quorate.inventory.fields import join_some
+lazy from quorate.inventory.assembly import read_main_file
+lazy from quorate.inventory.parser import FindMistakes, parse_files, parse_inventory
+lazy from quorate.inventory.stores import Store
 
 if TYPE_CHECKING:
     from quorate.inventory.models import Cluster, Inventory
-    from quorate.inventory.parser import FindMistakes
-    from quorate.inventory.stores import Store
 
 
 CONFIG_PLACES = ("quorate.yaml", "/etc/quorate/quorate.yaml")
@@ -121,8 +122,6 @@ def find_inventory_path(config_option: Path | None) -> Path:
 
 
 def load_settings(config_option: Path | None, find_more: FindMistakes | None = None) -> Settings:
-    from quorate.inventory.parser import parse_files
-
     path = find_inventory_path(config_option)
     data = read_main_bytes(path)
     parsed = parse_files(decode_file_text(data, str(path)), str(path), partial(read_included, path), find_more)
@@ -133,8 +132,6 @@ def load_settings(config_option: Path | None, find_more: FindMistakes | None = N
 
 def parse_edited_inventory(main: Path, edits: Mapping[Path, bytes]) -> Inventory:
     """Parse the inventory as it would be if some of its files had these contents."""
-    from quorate.inventory.parser import parse_inventory
-
     included = {str(path): data for path, data in edits.items() if path != main}
     text = decode_file_text(edits.get(main) or read_main_bytes(main), str(main))
     return parse_inventory(text, str(main), lambda pattern: read_included(main, pattern) | included)
@@ -235,8 +232,6 @@ class WatchedFiles:
 
     def follow_include(self) -> WatchedFiles:
         """Take the patterns that the main file has now. The old ones stay while it cannot be read."""
-        from quorate.inventory.assembly import read_main_file  # loads YAML and all models
-
         try:
             text = decode_file_text(read_user_file(self.main), "") if is_regular_file(self.main) else ""
             return replace(self, include=read_main_file(text, "")[1] if "include" in text else ())

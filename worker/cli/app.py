@@ -1,4 +1,4 @@
-"""The command tree. Each command imports its heavy modules itself, so that `--help` answers at once."""
+"""The command tree. Each command imports its heavy modules lazily, so that `--help` answers at once."""
 
 import os
 from collections.abc import Sequence

@@ -1,7 +1,7 @@
 """`quorate approve`: approve the plan of a waiting operation, with a signature if the inventory lists keys."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -16,9 +16,16 @@ from worker.service.answer import ABSENT
 from worker.service.inputs import get_actor
 from worker.service.json.open_operation import DecisionAnswer, build_approval_answer
 from worker.service.operations.open_operation import advise_while_unapproved, needs_passkey
-
-if TYPE_CHECKING:
-    from worker.service.operations.steering import OperationControl
+lazy from quorate.engine.approval import APPROVAL_NAMESPACE
+lazy from worker.cli.common.approval_signature import sign_approval
+lazy from worker.cli.views.recorded_outcome import render_record
+lazy from worker.service.operations.steering import (
+    OperationControl,
+    advise_handing_in,
+    read_pending_approval,
+    send_approval,
+)
+lazy from worker.service.records.record_lookup import find_record
 
 DigestOption = Annotated[
     str, typer.Option("--digest", metavar="DIGEST", help="Approve the plan with this digest. Read the plan first.")
@@ -64,9 +71,6 @@ def approve(
     To end the findings about an operation that has ended, use `quorate accept`. To take over an operation whose
     daemon is lost, use `quorate adopt`.
     """
-    from worker.cli.common.approval_signature import sign_approval
-    from worker.service.operations.steering import read_pending_approval, send_approval
-
     cli = get_cli_context(ctx, output)
     if dry_run or not digest:
         return show_awaited_approval(cli, operation, digest, dry_run=dry_run)
@@ -85,10 +89,6 @@ def approve(
 
 def show_awaited_approval(cli: CliContext, operation: str, digest: str, *, dry_run: bool) -> int:
     """Show the awaited approval. Unless that was all that was asked for, fail: nothing has been approved."""
-    from worker.cli.views.recorded_outcome import render_record
-    from worker.service.operations.steering import read_pending_approval
-    from worker.service.records.record_lookup import find_record
-
     with cli.open_answer(DecisionAnswer, operation=operation) as answer:
         pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)
         answer.approval = build_approval_answer(pending.awaiting, operation)
@@ -110,9 +110,6 @@ def show_awaited_approval(cli: CliContext, operation: str, digest: str, *, dry_r
 
 def print_approval_message(cli: CliContext, operation: str, digest: str) -> int:
     """Print exactly the bytes to sign, and on standard error how to sign them."""
-    from quorate.engine.approval import APPROVAL_NAMESPACE
-    from worker.service.operations.steering import advise_handing_in, read_pending_approval
-
     with cli.open_answer(DecisionAnswer, operation=operation, done=ABSENT, message=None) as answer:
         pending = send_to_operation(cli.open_settings(), operation, read_pending_approval)
         pending.check_digest(digest)

@@ -5,6 +5,9 @@ import typer
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm, get_colours
+lazy from worker.cli.views.audit import render_intact_trail, render_trail
+lazy from worker.service.json.audit import TrailVerificationAnswer, build_trail_answer
+lazy from worker.service.records.audit_trail import find_trail, verify_trail
 
 app = typer.Typer(
     help="Show and verify the audit trail of an operation.", no_args_is_help=True, rich_markup_mode=None
@@ -17,10 +20,6 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
 
     Each action has its time, its node, its exit code and its duration.
     """
-    from worker.cli.views.audit import render_trail
-    from worker.service.json.audit import build_trail_answer
-    from worker.service.records.audit_trail import find_trail
-
     cli = get_cli_context(ctx, output)
     record = find_trail(cli.build_store_wiring(), operation)
     cli.print_answer(lambda: build_trail_answer(operation, record), lambda: render_trail(record))
@@ -33,10 +32,6 @@ def verify(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
 
     The exit code is 7 if a record is changed, missing or in the wrong place.
     """
-    from worker.cli.views.audit import render_intact_trail
-    from worker.service.json.audit import TrailVerificationAnswer
-    from worker.service.records.audit_trail import verify_trail
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(TrailVerificationAnswer, operation=operation) as answer:
         verification = verify_trail(cli.build_store_wiring(), operation)

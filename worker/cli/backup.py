@@ -11,6 +11,7 @@ from worker.cli.common.options import ActorOption, ClusterName, OutputOption, Wa
 from worker.cli.common.output import OutputForm
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.backups import BackupAnswer
+lazy from worker.service.backup.requests import build_backup_failure, prepare_backup
 
 AcceptOption = Annotated[
     str,
@@ -47,8 +48,6 @@ def backup(
 
     To try the scheduled backup now, use `quorate schedule run-now`.
     """
-    from worker.service.backup.requests import build_backup_failure, prepare_backup
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(BackupAnswer, runbook="backup") as answer:
         follower = OperationFollower(cli, parse_duration_option(wait_timeout))

@@ -10,6 +10,10 @@ from quorate.common.errors import Corrupt
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import ClusterName, OutputOption, StoreName
 from worker.cli.common.output import OutputForm
+lazy from quorate.common.times import parse_past_time
+lazy from worker.cli.views.changes import render_changes
+lazy from worker.service.changes import ChangesQuery, list_changes, list_key_versions
+lazy from worker.service.json.changes import ChangesAnswer, build_changes_answer
 
 DEFAULT_SPAN_S = 3600.0
 
@@ -52,11 +56,6 @@ def changes(
     Each entry has an id, by which `quorate undelete` or `quorate revert` undoes it. No daemon is needed. The exit
     code is 7 if a segment of the log is damaged.
     """
-    from quorate.common.times import parse_past_time
-    from worker.cli.views.changes import render_changes
-    from worker.service.changes import ChangesQuery, list_changes, list_key_versions
-    from worker.service.json.changes import ChangesAnswer, build_changes_answer
-
     cli, now = get_cli_context(ctx, output), time.time()
     with cli.open_answer(ChangesAnswer):
         end = math.inf if until is None else parse_past_time(until, option="--until", now=now)

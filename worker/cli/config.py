@@ -6,11 +6,18 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+lazy import yaml
 
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_warning
 from worker.service.answer import Answer
+lazy from quorate.inventory.fields import join_some
+lazy from quorate.inventory.file_schema import build_schema
+lazy from worker.inventory_file import find_inventory_path
+lazy from worker.service.json.setup import inventory_json
+lazy from worker.service.schedules.wanted_schedules import find_schedule_mistakes
+lazy from worker.service.settings import read_settings
 
 app = typer.Typer(help="Check and show the inventory file.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -31,11 +38,6 @@ def validate(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int
     Every mistake is reported with its line. The exit code is 2 if there is a mistake, or if a schedule cannot run.
     Warnings do not change the exit code.
     """
-    from quorate.inventory.fields import join_some
-    from worker.inventory_file import find_inventory_path
-    from worker.service.schedules.wanted_schedules import find_schedule_mistakes
-    from worker.service.settings import read_settings
-
     cli = get_cli_context(ctx, output)
     folder = find_inventory_path(cli.config).resolve().parent
     settings = cli.settings = read_settings(cli.config, partial(find_schedule_mistakes, folder))
@@ -57,8 +59,6 @@ def schema(
     ] = False,
 ) -> int:
     """Print the JSON schema of the inventory, for editors."""
-    from quorate.inventory.file_schema import build_schema
-
     print_json(build_schema(included=included))
     return 0
 
@@ -69,10 +69,6 @@ def show(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     References to secrets are shown, but never the secrets themselves.
     """
-    import yaml
-
-    from worker.service.json.setup import inventory_json
-
     cli = get_cli_context(ctx, output)
     data = inventory_json(cli.read_settings().inventory)
     cli.print_answer(lambda: data, lambda: yaml.safe_dump(data, sort_keys=False, allow_unicode=True).rstrip())

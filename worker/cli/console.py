@@ -3,7 +3,10 @@
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import webbrowser
+lazy from contextlib import suppress
+lazy from urllib.parse import urlsplit
 
 import typer
 
@@ -12,9 +15,8 @@ from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_warning
 from worker.service.answer import Answer, ErrorAnswer
 from worker.service.inputs import get_actor
-
-if TYPE_CHECKING:
-    from worker.service.console.access import ConsoleLink
+lazy from worker.service.console.access import ConsoleLink, find_settings_for_login, make_invitation, make_login_link
+lazy from worker.state.console_logins import ConsoleLogins
 
 
 class LinkAnswer(Answer, heading="quorate console"):
@@ -47,8 +49,6 @@ def console(
     The command prints a link that logs you in as an operator. The link works once, for one minute, on this machine or
     through an SSH tunnel to it. The daemon has to run, and the inventory needs `console`.
     """
-    from worker.service.console.access import find_settings_for_login, make_invitation, make_login_link
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(LinkAnswer):
         if invite is None:
@@ -74,8 +74,6 @@ def render_invitation(link: ConsoleLink) -> str:
 
 
 def render_login_link(link: ConsoleLink, *, has_desktop: bool) -> str:
-    from urllib.parse import urlsplit
-
     text = f"{link.url}\n\nThis link logs you in as {link.name}. It works once, for one minute."
     if has_desktop:
         return text
@@ -88,11 +86,6 @@ def render_login_link(link: ConsoleLink, *, has_desktop: bool) -> str:
 
 def open_browser(link: ConsoleLink, state: Path) -> None:
     """Hand the link over in a private file, because every account can read the command line of a browser."""
-    import webbrowser
-    from contextlib import suppress
-
-    from worker.state.console_logins import ConsoleLogins
-
     page = f'<!doctype html><meta http-equiv="refresh" content="0; url={link.url}">'
     with suppress(OSError):  # the link is printed
         webbrowser.open(ConsoleLogins(state).write_file("login.html", page.encode()).as_uri())

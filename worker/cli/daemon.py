@@ -1,7 +1,8 @@
 """`quorate up`, `down` and `reload`: start the daemon, stop it, and put its inventory in force."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -13,12 +14,36 @@ from worker.cli.common.questions import ask_about_other_users
 from worker.cli.views.terminal import format_next, join_lines
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
-
-if TYPE_CHECKING:
-    from worker.inventory_file import Settings
-    from worker.runtime.daemon_status import FirstBackup
-    from worker.service.doctor.check import DoctorCheck
-
+lazy from worker.cli.views.daemon import describe_first_backup, format_daemon_state, render_reload
+lazy from worker.cli.views.status import render_overview
+lazy from worker.daemon.main import run_daemon
+lazy from worker.inventory_file import Settings
+lazy from worker.key_checks import list_trust_warnings
+lazy from worker.runtime.daemon_status import (
+    RESTART_ADVICE,
+    FirstBackup,
+    describe_missing_console,
+    get_log_path,
+    read_daemon_state,
+)
+lazy from worker.service.daemon.restore_warnings import list_restore_warnings
+lazy from worker.service.daemon.start import (
+    check_standby_possible,
+    ensure_daemon,
+    find_missing_backups,
+    wait_for_first_backups,
+)
+lazy from worker.service.daemon.stop import (
+    check_reload_succeeded,
+    find_settings_for_stop,
+    request_reload,
+    stop_daemon,
+)
+lazy from worker.service.diagnosis.fleet import FEW_CLUSTERS
+lazy from worker.service.doctor.check import DoctorCheck
+lazy from worker.service.doctor.diagnosis import choose_next_command, diagnose_clusters, has_outage
+lazy from worker.service.doctor.protection import describe_reboot_gap
+lazy from worker.service.json.setup import DaemonAnswer, ReloadAnswer, build_daemon_answer, build_first_backup_answers
 
 DetachOption = Annotated[
     bool,
@@ -45,18 +70,12 @@ def up(
 
     It also takes the scheduled backups. Without --detach, it runs in the foreground until you press Ctrl-C.
     """
-    from worker.runtime.daemon_status import get_log_path
-    from worker.service.daemon.start import check_standby_possible, ensure_daemon
-    from worker.service.json.setup import DaemonAnswer
-
     cli = get_cli_context(ctx, output)
     settings = cli.open_settings()
     if standby:
         check_standby_possible(settings)
     ask_about_other_users(settings)
     if not detach:
-        from worker.daemon.main import run_daemon  # it loads Temporal and every adapter
-
         run_daemon(settings, standby=standby)
         return 0
     with cli.open_answer(DaemonAnswer, log=get_log_path(settings)):
@@ -66,13 +85,6 @@ def up(
 
 def print_running_daemon(cli: CliContext, settings: Settings, summary: str) -> int:
     """Print the daemon's state, its warnings and the results of first backups. Return the exit code."""
-    from worker.cli.views.daemon import describe_first_backup, format_daemon_state
-    from worker.key_checks import list_trust_warnings
-    from worker.runtime.daemon_status import describe_missing_console, read_daemon_state
-    from worker.service.daemon.start import find_missing_backups, wait_for_first_backups
-    from worker.service.doctor.protection import describe_reboot_gap
-    from worker.service.json.setup import build_daemon_answer, build_first_backup_answers
-
     warnings = (
         *filter(None, (describe_reboot_gap(settings), describe_missing_console(settings))),
         *list_trust_warnings(settings),
@@ -101,12 +113,6 @@ def print_running_daemon(cli: CliContext, settings: Settings, summary: str) -> i
 
 def print_diagnosis(cli: CliContext, settings: Settings, first_backups: Sequence[FirstBackup]) -> None:
     """Print the overview if a cluster is down. Otherwise print what would refuse a restore, and the next command."""
-    import asyncio
-
-    from worker.cli.views.status import render_overview
-    from worker.service.diagnosis.fleet import FEW_CLUSTERS
-    from worker.service.doctor.diagnosis import choose_next_command, diagnose_clusters, has_outage
-
     names = sorted(settings.inventory.clusters)
     overview = asyncio.run(diagnose_clusters(cli.build_wiring(), names)) if len(names) <= FEW_CLUSTERS else None
     if overview and has_outage(overview):
@@ -128,8 +134,6 @@ def check_scheduled_clusters(
     clusters = settings.inventory.clusters
     if not (names := [name for name in clusters if clusters[name].backup.schedule and name not in reported]):
         return []
-    from worker.service.daemon.restore_warnings import list_restore_warnings  # it loads the adapters
-
     return list_restore_warnings(cli.build_wiring(), names)
 
 
@@ -142,12 +146,6 @@ def down(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     The clusters keep running. To stop a cluster, use `quorate freeze`.
     """
-    import asyncio
-
-    from worker.cli.views.daemon import format_daemon_state
-    from worker.service.daemon.stop import find_settings_for_stop, stop_daemon
-    from worker.service.json.setup import DaemonAnswer, build_daemon_answer
-
     cli = get_cli_context(ctx, output)
     settings = find_settings_for_stop(cli.config, print_warning)
     with cli.open_answer(DaemonAnswer):
@@ -162,11 +160,6 @@ def reload(ctx: typer.Context, *, actor_option: ActorOption = "", output: Output
     The daemon applies most edits by itself. You need this command to confirm an edit that shortens a retention, drops
     a recipient or lowers the approval.
     """
-    from worker.cli.views.daemon import render_reload
-    from worker.runtime.daemon_status import RESTART_ADVICE
-    from worker.service.daemon.stop import check_reload_succeeded, request_reload
-    from worker.service.json.setup import ReloadAnswer
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(ReloadAnswer) as answer:
         status = request_reload(cli.open_settings(), get_actor(actor_option))

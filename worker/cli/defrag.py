@@ -1,6 +1,6 @@
 """`quorate defrag`: free space in the etcd databases of a cluster, also after etcd has raised the alarm NOSPACE."""
 
-import asyncio
+lazy import asyncio
 
 import typer
 
@@ -12,6 +12,8 @@ from worker.cli.common.output import OutputForm
 from worker.cli.common.questions import ask_for_name, check_confirmation
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
+lazy from worker.cli.views.maintenance import render_defrag_plan, render_defrag_result
+lazy from worker.service.defrag import DefragAnswer, defrag_plan_json, plan_defrag, run_defrag
 
 
 def defrag(
@@ -31,9 +33,6 @@ def defrag(
 
     The exit code is 3 if the data itself nearly fills the quota.
     """
-    from worker.cli.views.maintenance import render_defrag_plan, render_defrag_result
-    from worker.service.defrag import DefragAnswer, defrag_plan_json, plan_defrag, run_defrag
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(DefragAnswer, after_refusal=advise("inspect", cluster)) as answer:
         wiring = cli.build_wiring()

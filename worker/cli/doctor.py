@@ -2,12 +2,16 @@
 
 from enum import StrEnum
 from typing import Annotated
+lazy import asyncio
 
 import typer
 
 from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OptionalCluster
 from worker.cli.common.output import print_json, print_text
+lazy from worker.cli.views.doctor import render_doctor_checks, render_junit
+lazy from worker.service.doctor.run import get_doctor_exit_code, run_doctor
+lazy from worker.service.json.setup import build_doctor_answer
 
 
 class DoctorOutput(StrEnum):
@@ -35,12 +39,6 @@ def doctor(ctx: typer.Context, cluster: OptionalCluster = "", output: DoctorOutp
     To learn what is wrong with a cluster, use `quorate status` or `quorate inspect`. To measure the speed of disks
     and network, use `quorate preflight`.
     """
-    import asyncio
-
-    from worker.cli.views.doctor import render_doctor_checks, render_junit
-    from worker.service.doctor.run import get_doctor_exit_code, run_doctor
-    from worker.service.json.setup import build_doctor_answer
-
     cli = get_cli_context(ctx)
     wiring = cli.build_wiring()
     checks, advice = asyncio.run(run_doctor(wiring, cluster))

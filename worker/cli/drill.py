@@ -22,6 +22,13 @@ from worker.service.json.drills import (
     build_drill_list,
     build_last_drills,
 )
+lazy from worker.service.operations.drills import (
+    list_due_drills,
+    list_last_drills,
+    prepare_drill,
+    read_shipped_scenarios,
+    validate_scenario,
+)
 
 LONG_TIMEOUT = "4h"
 
@@ -69,8 +76,6 @@ def start(
 
     The exit code is 0 if the drill passed, 3 if it passed with findings, 9 if it stopped early, and 10 if it failed.
     """
-    from worker.service.operations.drills import prepare_drill
-
     cli = get_cli_context(ctx, output)
     others = advise("drill ls", comment="lists the other scenarios")
     with cli.open_answer(
@@ -100,8 +105,6 @@ def ls(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
 
     For each cluster, the list shows when a scenario last ran and how it ended. The command needs no daemon.
     """
-    from worker.service.operations.drills import list_last_drills, read_shipped_scenarios
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(DrillList):
         scenarios, drills = read_shipped_scenarios(), list_last_drills(cli.open_settings())
@@ -118,8 +121,6 @@ def due(ctx: typer.Context, output: OutputOption = OutputForm.TABLE) -> int:
     A drill is due if `drills` in the inventory requires it, and it never ran, ran too long ago, or failed. The exit
     code is 3 if a drill is due.
     """
-    from worker.service.operations.drills import list_due_drills
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(DueDrills):
         drills = list_due_drills(cli.open_settings())
@@ -138,8 +139,6 @@ def validate(
     Every mistake is reported with its line. The command needs no inventory. If there is one, it has to define
     the checks that the scenario names.
     """
-    from worker.service.operations.drills import validate_scenario
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(ValidatedScenario, file=file) as answer:
         scenario = validate_scenario(file, cli.read_settings)

@@ -10,6 +10,8 @@ from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.terminal import format_next, join_lines
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
+lazy from quorate.etcd.published_release import ReleaseSource
+lazy from worker.service.setup.etcd_fetch import FetchedRelease, fetch_release
 
 
 def fetch_etcd(
@@ -26,9 +28,6 @@ def fetch_etcd(
     Quorate takes the release for the version and the architecture of the nodes, and compares it with the published
     checksum. Nothing stays on the nodes.
     """
-    from quorate.etcd.published_release import ReleaseSource
-    from worker.service.setup.etcd_fetch import FetchedRelease, fetch_release
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(FetchedRelease) as answer:
         source, actor = ReleaseSource(etcd_release, tuple(etcd_sha256 or ())), get_actor(actor_option)

@@ -1,6 +1,7 @@
 """`quorate help`: print the help of a command, as `--help` does."""
 
 from typing import Annotated, Any
+lazy from difflib import get_close_matches
 
 import typer
 
@@ -32,8 +33,6 @@ def show_help(ctx: typer.Context, words: CommandWords = None) -> int:
 
 
 def build_unknown_command_error(group: str, word: str, commands: list[str]) -> BadInput:
-    from difflib import get_close_matches
-
     similar = get_close_matches(word, commands, 1)
     suggestion = f"; did you mean `{similar[0]}`?" if similar else ""
     return BadInput(

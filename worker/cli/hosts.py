@@ -9,6 +9,16 @@ from worker.cli.common.options import ActorOption, OptionalCluster, OutputOption
 from worker.cli.common.output import OutputForm
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.inputs import get_actor
+lazy from worker.cli.views.host_keys import render_host_keys, render_trust_result
+lazy from worker.service.host_keys import (
+    TrustedKey,
+    advise_trust,
+    build_host_list,
+    compare_host_keys,
+    find_machine,
+    parse_fingerprint,
+    trust_host_key,
+)
 
 app = typer.Typer(help="List and pin the SSH host keys of the nodes.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -38,9 +48,6 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
 
     The command does not log in. The exit code is 3 if a key differs, and 6 if a machine does not answer.
     """
-    from worker.cli.views.host_keys import render_host_keys
-    from worker.service.host_keys import advise_trust, build_host_list, compare_host_keys
-
     cli = get_cli_context(ctx, output)
     comparisons = compare_host_keys(cli.build_wiring(), cluster)
     cli.print_answer(build_host_list(comparisons), lambda: render_host_keys(comparisons, cli.style, cluster))
@@ -64,9 +71,6 @@ def trust(
 
     The key is pinned only if it has the fingerprint that you give. The change is recorded.
     """
-    from worker.cli.views.host_keys import render_trust_result
-    from worker.service.host_keys import TrustedKey, find_machine, parse_fingerprint, trust_host_key
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(TrustedKey, node=node) as answer:
         fingerprint, wiring = parse_fingerprint(fingerprint), cli.build_wiring()

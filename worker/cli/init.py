@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -21,11 +22,24 @@ from worker.cli.common.questions import TerminalDialog
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, make_operation_id
 from worker.service.setup.dialog import REPEAT
-
-if TYPE_CHECKING:
-    from worker.service.setup.destinations import SshFlags
-    from worker.service.setup.dialog import SetupDialog
-    from worker.service.setup.discovery import InitOptions, InitResult
+lazy from worker.cli.views.init import render_init_result
+lazy from worker.inventory_file import Settings
+lazy from worker.service.doctor.diagnosis import has_outage
+lazy from worker.service.json.setup import build_init_answer
+lazy from worker.service.setup.by_address import read_certificate_files, set_up_by_address
+lazy from worker.service.setup.cluster_setup import add_outage, diagnose_new_cluster, set_up_cluster
+lazy from worker.service.setup.destinations import SshFlags
+lazy from worker.service.setup.dialog import SetupDialog
+lazy from worker.service.setup.discovery import InitOptions, InitResult
+lazy from worker.service.setup.etcd_user import EtcdUser, read_etcd_user
+lazy from worker.service.setup.findings import (
+    advise_after_init,
+    ignore_private_files,
+    is_default_inventory,
+    list_findings,
+)
+lazy from worker.service.setup.options import InitFlags, ask_for_webhook
+lazy from worker.service.setup.store import StoreFlags
 
 AGENT_IDENTITY = "agent"
 PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "address"}
@@ -317,10 +331,6 @@ def init(
     If etcd asks for a password, set ETCDCTL_USER and ETCDCTL_PASSWORD. With a URL, Quorate uses only the API of etcd,
     and you restore by hand. It then takes the certificates from the options or from the variables of etcdctl.
     """
-    from worker.service.setup.etcd_user import EtcdUser, read_etcd_user
-    from worker.service.setup.options import InitFlags
-    from worker.service.setup.store import StoreFlags
-
     cli, by_url = get_cli_context(ctx, output), is_client_url(address)
     release = ReleaseSource(etcd_release, tuple(etcd_sha256 or ()))
     flags = InitFlags(
@@ -347,8 +357,6 @@ def init(
     )
     actor = get_actor(actor_option)
     if by_url:
-        from worker.service.setup.by_address import read_certificate_files, set_up_by_address
-
         refuse_node_options(ctx)
         certificates = read_certificate_files({"ca": ca, "cert": cert, "key": key}, os.environ)
         return run_setup(
@@ -357,7 +365,6 @@ def init(
                 flags, address, certificates, dialog, operation=operation, actor=actor
             ),
         )
-    from worker.service.setup.cluster_setup import set_up_cluster
 
     ssh = build_ssh_flags(ctx, address, port, ssh_config, jump=jump, identity=identity, certificate=certificate)
     ssh = replace(ssh, allows_sudo_log=allow_sudo_log)
@@ -376,21 +383,6 @@ def refuse_node_options(ctx: typer.Context) -> None:
 
 def run_setup(cli: CliContext, set_up: Callable[[SetupDialog, str], tuple[InitOptions, InitResult]]) -> int:
     """Write the inventory, print the result, and return the exit code."""
-    import asyncio
-
-    from worker.cli.views.init import render_init_result
-    from worker.inventory_file import Settings
-    from worker.service.doctor.diagnosis import has_outage
-    from worker.service.json.setup import build_init_answer
-    from worker.service.setup.cluster_setup import add_outage, diagnose_new_cluster
-    from worker.service.setup.findings import (
-        advise_after_init,
-        ignore_private_files,
-        is_default_inventory,
-        list_findings,
-    )
-    from worker.service.setup.options import ask_for_webhook
-
     operation = make_operation_id("init")
     # The questions go to stderr. If that is a file, nobody sees them.
     dialog = TerminalDialog(may_ask=sys.stdin.isatty() and sys.stderr.isatty() and not cli.is_json)
@@ -423,8 +415,6 @@ def build_ssh_flags(
     identity: str,
     certificate: Path | None,
 ) -> SshFlags:
-    from worker.service.setup.destinations import SshFlags
-
     if not 0 < port < 65536:
         raise BadInput(f"--port {port} is not a port: expected 1 to 65535")
     return SshFlags(

@@ -3,7 +3,7 @@
 import signal
 import time
 from types import FrameType
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,15 @@ from worker.cli.common.options import ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, can_redraw, print_warning
 from worker.cli.views.terminal import CLEAR_SCREEN
 from worker.service.exit_codes import FINDINGS
-
-if TYPE_CHECKING:
-    from worker.runtime.wiring import Wiring
+lazy from worker.cli.views.inspect import render_cluster
+lazy from worker.runtime.wiring import Wiring
+lazy from worker.service.diagnosis.cluster_health import (
+    add_daemon_state,
+    await_starting_processes,
+    read_detailed_health,
+)
+lazy from worker.service.diagnosis.overview import read_daemon_presence
+lazy from worker.service.json.health import build_inspection_answer
 
 EVERY_S = 5.0
 EVERY_S_MIN = 1.0  # every survey queries all nodes and members
@@ -84,15 +90,6 @@ def show_cluster(
     cli: CliContext, wiring: Wiring, cluster: str, separator: str | None = None, *, wait: bool = False
 ) -> int:
     """Survey the cluster once and print it. `separator` separates it from the previous output, if there is one."""
-    from worker.cli.views.inspect import render_cluster
-    from worker.service.diagnosis.cluster_health import (
-        add_daemon_state,
-        await_starting_processes,
-        read_detailed_health,
-    )
-    from worker.service.diagnosis.overview import read_daemon_presence
-    from worker.service.json.health import build_inspection_answer
-
     if wait:
         await_starting_processes(wiring, cluster, print_warning)
     daemon = read_daemon_presence(wiring.settings)

@@ -10,6 +10,7 @@ from worker.cli.common.options import ClusterName, OutputOption, StoreName
 from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.keys import render_key_list, render_new_key
 from worker.service.exit_codes import FINDINGS
+lazy from worker.service.keys import KeyList, KeyTest, NewKey, create_key, decrypt_newest_backup, list_keys
 
 app = typer.Typer(help="Manage the keys that decrypt backups.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -34,8 +35,6 @@ def ls(ctx: typer.Context, cluster: ClusterName, output: OutputOption = OutputFo
     For each recipient, the list shows whether a key on this machine belongs to it, and whether the newest backup is
     encrypted for it.
     """
-    from worker.service.keys import KeyList, list_keys
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(KeyList):
         keys = list_keys(cli.build_wiring(), cluster)
@@ -55,8 +54,6 @@ def try_identity(
 
     Quorate fetches, decrypts and compares the whole backup, and keeps nothing.
     """
-    from worker.service.keys import KeyTest, decrypt_newest_backup
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(KeyTest) as answer:
         decrypt_newest_backup(cli.build_wiring(), cluster, identity, store=store, answer=answer, warn=print_warning)
@@ -92,8 +89,6 @@ def rotate(
 
 
 def make_key(cli: CliContext, cluster: str, file: Path, *, is_replacement: bool) -> int:
-    from worker.service.keys import NewKey, create_key
-
     with cli.open_answer(NewKey):
         key = create_key(cli.build_wiring(), cluster, file)
     cli.print_answer(key, lambda: render_new_key(key, cli.format_advice, is_replacement=is_replacement))

@@ -14,6 +14,7 @@ from worker.cli.views.keys import render_kit_check, render_kit_export
 from worker.service.answer import Answer
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import parse_duration_option
+lazy from worker.service.kit import check_kit, export_kit, open_kit
 
 app = typer.Typer(help="Make a kit for recovery from an empty machine.", no_args_is_help=True, rich_markup_mode=None)
 
@@ -60,8 +61,6 @@ def export(ctx: typer.Context, file: KitFileArgument, output: OutputOption = Out
     The kit has the inventory, the host keys, the restore tools, the runbooks, and Quorate with its libraries. It has
     no private key and no password.
     """
-    from worker.service.kit import export_kit
-
     cli = get_cli_context(ctx, output)
     wiring = cli.build_wiring()
     result = export_kit(wiring, file, datetime.now(UTC))
@@ -85,8 +84,6 @@ def check(
     A kit is up to date if a new one would have the same contents. The exit code is 3 if it is outdated, and 7 if it
     is damaged.
     """
-    from worker.service.kit import check_kit, open_kit
-
     cli, older_than_s, kit = get_cli_context(ctx, output), parse_duration_option(older_than), open_kit(file)
     findings = check_kit(cli.build_wiring(), kit, datetime.now(UTC), older_than_s)
     cli.print_answer(

@@ -1,7 +1,7 @@
 """`quorate operations`: list the running and the recorded operations, and show one."""
 
-import asyncio
 from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -9,6 +9,12 @@ from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OperationId, OutputOption
 from worker.cli.common.output import OutputForm, print_warning
 from worker.cli.views.open_operation import format_waiting
+lazy from worker.cli.views.operations_list import format_operation_list
+lazy from worker.cli.views.recorded_outcome import render_record
+lazy from worker.service.json.operations import build_operation_answer, build_operation_list_answer
+lazy from worker.service.operations.operations_list import list_operations, list_operations_if_idle, read_open_status
+lazy from worker.service.records.record_lookup import find_record
+lazy from worker.service.settings import open_settings_in_force
 
 OPERATIONS_SHOWN = 100
 
@@ -42,11 +48,6 @@ def ls(
 
     The newest operation is first.
     """
-    from worker.cli.views.operations_list import format_operation_list
-    from worker.service.json.operations import build_operation_list_answer
-    from worker.service.operations.operations_list import list_operations, list_operations_if_idle
-    from worker.service.settings import open_settings_in_force
-
     cli, limit = get_cli_context(ctx, output), 0 if everything else limit
     settings = open_settings_in_force(cli.config) or cli.open_settings()
     operations = list_operations_if_idle(settings, kind=kind, limit=limit) or asyncio.run(
@@ -65,11 +66,6 @@ def show(ctx: typer.Context, operation: OperationId, output: OutputOption = Outp
 
     The path of its audit trail is shown too. The exit code is 0 whatever the outcome was.
     """
-    from worker.cli.views.recorded_outcome import render_record
-    from worker.service.json.operations import build_operation_answer
-    from worker.service.operations.operations_list import read_open_status
-    from worker.service.records.record_lookup import find_record
-
     cli = get_cli_context(ctx, output)
     record = find_record(cli.build_store_wiring(), operation)
     status = asyncio.run(read_open_status(cli.open_settings(), record.operation))

@@ -8,6 +8,10 @@ from worker.cli.common.context import get_cli_context
 from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import get_columns
+lazy from worker.cli.views.page import render_names, render_page
+lazy from worker.service.json.page import build_page_answer, build_page_list
+lazy from worker.service.kit import list_pages
+lazy from worker.service.pages import read_page_index
 
 PageName = Annotated[
     str,
@@ -24,11 +28,6 @@ def page(ctx: typer.Context, name: PageName = "", output: OutputOption = OutputF
 
     An explanation says what it means, what to check and what to do. The command needs no inventory.
     """
-    from worker.cli.views.page import render_names, render_page
-    from worker.service.json.page import build_page_answer, build_page_list
-    from worker.service.kit import list_pages
-    from worker.service.pages import read_page_index
-
     cli, index = get_cli_context(ctx, output), read_page_index(list_pages())
     if name:
         cli.print_answer(lambda: build_page_answer(index, name), lambda: render_page(index, name, get_columns()))

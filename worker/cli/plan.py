@@ -1,6 +1,6 @@
 """`quorate plan`: show what a restore or a replacement would do and lose; change nothing."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -22,10 +22,21 @@ from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import REFUSED_EXIT
 from worker.service.inputs import Requester
-
-if TYPE_CHECKING:
-    from quorate.common.advice import Advice
-    from quorate.engine.plan import Plan
+lazy from quorate.common.advice import Advice
+lazy from quorate.engine.options import ReplacementOptions
+lazy from quorate.engine.plan import Plan
+lazy from worker.cli.common.sudo_consent import advise_consent
+lazy from worker.cli.views.plan import render_plan
+lazy from worker.service.json.plans import ReplacementPlanAnswer, RestorePlanAnswer, build_plan_answer
+lazy from worker.service.operations.plan_and_run import make_plan
+lazy from worker.service.operations.plans import (
+    NextCommand,
+    choose_next_command,
+    choose_source_options,
+    get_replaced_member,
+    use_other_store,
+)
+lazy from worker.service.operations.requests import build_request
 
 PlanOnlyOption = Annotated[
     bool, typer.Option("--dry-run", help="This option has no effect, because this command never changes anything.")
@@ -64,12 +75,6 @@ def restore(
     `quorate restore CLUSTER --dry-run` shows the same plan. Use that form to try the very command that you will run,
     with options such as --confirm.
     """
-    from worker.cli.common.sudo_consent import advise_consent
-    from worker.service.json.plans import RestorePlanAnswer, build_plan_answer
-    from worker.service.operations.plan_and_run import make_plan
-    from worker.service.operations.plans import choose_source_options, use_other_store
-    from worker.service.operations.requests import build_request
-
     cli = get_cli_context(ctx, output)
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
     with cli.open_answer(RestorePlanAnswer, after_refusal=advise("page", "restore")):
@@ -106,13 +111,6 @@ def replace_member(
     `quorate replace-member CLUSTER MEMBER --dry-run` shows the same plan. Use that form to try the very command that
     you will run, with options such as --confirm.
     """
-    from quorate.engine.options import ReplacementOptions
-    from worker.cli.common.sudo_consent import advise_consent
-    from worker.service.json.plans import ReplacementPlanAnswer, build_plan_answer
-    from worker.service.operations.plan_and_run import make_plan
-    from worker.service.operations.plans import get_replaced_member
-    from worker.service.operations.requests import build_request
-
     cli, runbook = get_cli_context(ctx, output), "replace-member"
     requester = Requester(overrides=tuple(override_gate or ()), reason=reason)
     with cli.open_answer(ReplacementPlanAnswer, after_refusal=advise("page", runbook)):
@@ -130,8 +128,5 @@ def replace_member(
 
 def render_plan_and_next(cli: CliContext, plan: Plan, real_command: Advice) -> str:
     """Render the plan, and then the command that carries it out, or the one that follows its refusal."""
-    from worker.cli.views.plan import render_plan
-    from worker.service.operations.plans import NextCommand, choose_next_command
-
     next_command = choose_next_command(plan, cli.rebuild_command()) if plan.refusals else NextCommand(real_command)
     return f"{render_plan(plan, cli.style)}\n\n{format_next(next_command.format_line(cli.format_advice))}"

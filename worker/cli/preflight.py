@@ -11,6 +11,8 @@ from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, get_colours
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
+lazy from worker.cli.views.maintenance import render_figures, render_preflight_plan
+lazy from worker.service.preflight import PreflightAnswer, check_overrides, plan_preflight, run_preflight
 
 MembersArgument = Annotated[
     list[str] | None,
@@ -58,9 +60,6 @@ def preflight(
 
     To check that a backup and a restore would work, use `quorate doctor`.
     """
-    from worker.cli.views.maintenance import render_figures, render_preflight_plan
-    from worker.service.preflight import PreflightAnswer, check_overrides, plan_preflight, run_preflight
-
     cli, overrides = get_cli_context(ctx, output), override_gate or ()
     with cli.open_answer(PreflightAnswer) as answer:
         check_overrides(overrides, reason)

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, cast
 
 import typer
+lazy from typer._click import Context
 
 from worker.cli.common import options
 from worker.cli.common.command_classes import HelpGroup
@@ -13,9 +14,18 @@ from worker.cli.common.options import ActorOption, ClusterName, OutputOption
 from worker.cli.common.output import OutputForm, get_colours, print_document, print_text
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
+lazy from worker.cli.views.report import render_cluster_trends, render_seal, render_written_report
+lazy from worker.service.json.reports import SealAnswer, build_trends_answer
+lazy from worker.service.records.reports import (
+    build_sealed_report,
+    open_report_file,
+    read_cluster_trends,
+    require_new_report_file,
+    verify_report_key,
+    write_report_file,
+)
 
 if TYPE_CHECKING:
-    from typer._click import Context
     from typer._click.shell_completion import CompletionItem
 
 
@@ -109,9 +119,6 @@ def make_report(
     The report is made from the record and the audit trail. The exit code is 0 whatever the outcome of the operation
     was.
     """
-    from worker.cli.views.report import render_written_report
-    from worker.service.records.reports import build_sealed_report, require_new_report_file, write_report_file
-
     if to:
         require_new_report_file(to)
     source = ctx.get_parameter_source("form")
@@ -134,10 +141,6 @@ def verify(
 
     The command also names the owner of the seal. It needs only the file and the public key.
     """
-    from worker.cli.views.report import render_seal
-    from worker.service.json.reports import SealAnswer
-    from worker.service.records.reports import open_report_file, verify_report_key
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(SealAnswer, file=file) as answer:
         sealed = open_report_file(file)
@@ -154,10 +157,6 @@ def trend(ctx: typer.Context, cluster: ClusterName, output: OutputOption = Outpu
     Drills, restores, proofs and backups are shown with their verdict, recovery time (RTO), lost writes (RPO) and
     duration. Medians are given for all of them and for the last five.
     """
-    from worker.cli.views.report import render_cluster_trends
-    from worker.service.json.reports import build_trends_answer
-    from worker.service.records.reports import read_cluster_trends
-
     cli = get_cli_context(ctx, output)
     history = read_cluster_trends(cli.build_wiring(), cluster)
     cli.print_answer(lambda: build_trends_answer(history), lambda: render_cluster_trends(history, get_colours()))

@@ -1,8 +1,8 @@
 """The commands that mend a cluster: restore it, replace a member, lay files, freeze, thaw and tidy."""
 
-import asyncio
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -30,10 +30,16 @@ from worker.cli.views.terminal import format_next
 from worker.service.answer import Answer
 from worker.service.inputs import check_confirmed_name, parse_duration_option
 from worker.service.json.results import ChangeAnswer
-
-if TYPE_CHECKING:
-    from worker.service.operations.plan_and_run import PlannedRequest
-
+lazy from quorate.engine.options import LayOptions, ReplacementOptions, TidyOptions
+lazy from worker.cli.common.local_progress import open_local_progress
+lazy from worker.cli.common.planned_command import follow_planned_operation, run_planned_command
+lazy from worker.cli.views.maintenance import render_kept_data
+lazy from worker.service.backup.snapshot_import import import_planned_file
+lazy from worker.service.json.plans import build_plan_answer
+lazy from worker.service.operations import plan_and_run
+lazy from worker.service.operations.plan_and_run import PlannedRequest
+lazy from worker.service.operations.plans import sum_freed_bytes
+lazy from worker.service.operations.requests import build_request
 
 IMPORT_STEP = "import"
 
@@ -58,8 +64,6 @@ def restore(
 
     To see only the plan, add --dry-run. `quorate plan restore` shows the same plan, and can never start a restore.
     """
-    from worker.cli.common.planned_command import run_planned_command
-
     cli = get_cli_context(ctx, shared.output)
 
     def import_file(planned: PlannedRequest) -> PlannedRequest:
@@ -78,9 +82,6 @@ def restore(
 
 def import_confirmed_file(cli: CliContext, planned: PlannedRequest) -> PlannedRequest:
     """Import the file of the plan, and show that as one step."""
-    from worker.cli.common.local_progress import open_local_progress
-    from worker.service.backup.snapshot_import import import_planned_file
-
     wiring, store = cli.build_wiring(settings=cli.settings), planned.request.store.place
     titles = {IMPORT_STEP: "Import the file into the store"}
     with (
@@ -107,9 +108,6 @@ def replace_member(
     addresses change, use `quorate update-member`. If the node has lost certificates or other files, use `quorate
     lay`. If the cluster has lost its quorum for good, use `quorate restore`.
     """
-    from quorate.engine.options import ReplacementOptions
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(
         ctx,
         "replace-member",
@@ -127,8 +125,6 @@ def freeze(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) -
 
     To stop only Quorate's daemon, use `quorate down`.
     """
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "freeze", cluster, shared)
 
 
@@ -140,8 +136,6 @@ def thaw(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) -> 
 
     To start one member whose etcd has failed, use `quorate start-member`.
     """
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "thaw", cluster, shared)
 
 
@@ -171,9 +165,6 @@ def lay(
 
     This command brings back none of etcd's data. If a member has lost its data, use `quorate replace-member`.
     """
-    from quorate.engine.options import LayOptions
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "lay", cluster, shared, lambda: LayOptions(node, snapshot))
 
 
@@ -229,14 +220,6 @@ def tidy(
 
     To remove old backups from the store, use `quorate snapshots prune`.
     """
-    from quorate.engine.options import TidyOptions
-    from worker.cli.common.planned_command import follow_planned_operation
-    from worker.cli.views.maintenance import render_kept_data
-    from worker.service.json.plans import build_plan_answer
-    from worker.service.operations import plan_and_run
-    from worker.service.operations.plans import sum_freed_bytes
-    from worker.service.operations.requests import build_request
-
     cli = get_cli_context(ctx, shared.output)
     with cli.open_answer(TidyAnswer, runbook=RUNBOOK, unseen={}, after_refusal=advise("page", RUNBOOK)) as answer:
         check_confirmed_name(cluster, shared.confirm)

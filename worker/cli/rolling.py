@@ -13,6 +13,17 @@ from worker.cli.common.operation_options import (
 )
 from worker.cli.common.options import ClusterName, MemberName, OnMemberOption
 from worker.service.inputs import parse_duration_option
+lazy from quorate.engine.options import (
+    CertificateOptions,
+    FlagOptions,
+    MemberOptions,
+    MembershipOptions,
+    UpgradeOptions,
+    UpgradeTarget,
+)
+lazy from quorate.etcd.tunable_flags import parse_assignments
+lazy from worker.cli.common.planned_command import run_planned_command
+lazy from worker.service.operations.requests import parse_authority
 
 VersionArgument = Annotated[
     str,
@@ -65,8 +76,6 @@ def upgrade(
     Quorate first takes a backup and rehearses the change in the sandbox. If a step fails before the last member,
     everything is undone.
     """
-    from quorate.engine.options import UpgradeOptions, UpgradeTarget
-    from worker.cli.common.planned_command import run_planned_command
 
     def read_options() -> UpgradeOptions:
         soak_s = parse_duration_option(soak) if soak else 0.0
@@ -88,8 +97,6 @@ def maintain(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions)
 
     If the daemon does not run, use `quorate defrag`, which takes no backup.
     """
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "maintain", cluster, shared)
 
 
@@ -103,9 +110,6 @@ def migrate(ctx: typer.Context, cluster: ClusterName, *, remove: RemoveOption = 
     To change only the number of members, use `quorate scale`. If a member stays on its node and gets other addresses,
     use `quorate update-member`.
     """
-    from quorate.engine.options import MembershipOptions
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "migrate", cluster, shared, lambda: MembershipOptions(tuple(remove or ())))
 
 
@@ -118,9 +122,6 @@ def scale(ctx: typer.Context, cluster: ClusterName, *, remove: RemoveOption = No
 
     To exchange members for members on new nodes, use `quorate migrate`.
     """
-    from quorate.engine.options import MembershipOptions
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "scale", cluster, shared, lambda: MembershipOptions(tuple(remove or ())))
 
 
@@ -144,10 +145,6 @@ def set_flags(ctx: typer.Context, cluster: ClusterName, assignments: Assignments
     Quorate edits the file in which each value is set, and restarts the leader last. If a member does not come back,
     all get their former flags. If the quota of K3s is full, all its servers restart at once.
     """
-    from quorate.engine.options import FlagOptions
-    from quorate.etcd.tunable_flags import parse_assignments
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "set-flags", cluster, shared, lambda: FlagOptions(parse_assignments(assignments)))
 
 
@@ -160,9 +157,6 @@ def start_member(ctx: typer.Context, cluster: ClusterName, member: MemberName, *
     If the data of the member is lost or damaged, use `quorate replace-member`. To start a frozen cluster, use
     `quorate thaw`.
     """
-    from quorate.engine.options import MemberOptions
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "start-member", cluster, shared, lambda: MemberOptions(member))
 
 
@@ -175,9 +169,6 @@ def update_member(ctx: typer.Context, cluster: ClusterName, member: MemberName, 
     If its data is lost or damaged, use `quorate replace-member`. To move members to other nodes, use `quorate
     migrate`.
     """
-    from quorate.engine.options import MemberOptions
-    from worker.cli.common.planned_command import run_planned_command
-
     return run_planned_command(ctx, "update-member", cluster, shared, lambda: MemberOptions(member))
 
 
@@ -196,10 +187,6 @@ def rotate_authority(
 
     If the authority can stay, and only the certificates that it has signed expire, use `quorate rotate-certificates`.
     """
-    from quorate.engine.options import CertificateOptions
-    from worker.cli.common.planned_command import run_planned_command
-    from worker.service.operations.requests import parse_authority
-
     return run_planned_command(
         ctx,
         "rotate-authority",
@@ -224,10 +211,6 @@ def rotate_certificates(
 
     If the certificate authority itself expires, or if a key was stolen, use `quorate rotate-authority`.
     """
-    from quorate.engine.options import CertificateOptions
-    from worker.cli.common.planned_command import run_planned_command
-    from worker.service.operations.requests import parse_authority
-
     return run_planned_command(
         ctx,
         "rotate-certificates",

@@ -1,7 +1,7 @@
 """`quorate schedule`: list, pause, resume and start scheduled backups, drills and maintenance."""
 
-import asyncio
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -11,9 +11,23 @@ from worker.cli.common.options import ActorOption, ClusterName, OptionalCluster,
 from worker.cli.common.output import OutputForm, print_warning
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor
-
-if TYPE_CHECKING:
-    from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
+lazy from worker.cli.views.schedules import render_schedule_runs, render_schedules, render_triggered_run
+lazy from worker.service.json.schedules import (
+    HistoryAnswer,
+    ScheduleList,
+    TriggeredRunAnswer,
+    build_run_answer,
+    build_schedule_list,
+)
+lazy from worker.service.schedules.schedule_actions import (
+    ScheduleName,
+    ScheduleSwitch,
+    SwitchAnswer,
+    list_schedule_runs,
+    list_schedules,
+    switch_schedule,
+    trigger_schedule,
+)
 
 RUNS_LISTED = 20
 
@@ -52,10 +66,6 @@ def ls(ctx: typer.Context, cluster: OptionalCluster = "", output: OutputOption =
 
     The list also shows what is paused, and why. The exit code is 3 if there are findings.
     """
-    from worker.cli.views.schedules import render_schedules
-    from worker.service.json.schedules import ScheduleList, build_schedule_list
-    from worker.service.schedules.schedule_actions import list_schedules
-
     cli = get_cli_context(ctx, output)
     settings = cli.open_settings()
     if cluster:
@@ -79,10 +89,6 @@ def run_now(
 
     This also works while the schedule is paused. To take a backup in your own name, use `quorate backup`.
     """
-    from worker.cli.views.schedules import render_triggered_run
-    from worker.service.json.schedules import TriggeredRunAnswer, build_run_answer
-    from worker.service.schedules.schedule_actions import ScheduleName, trigger_schedule
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(TriggeredRunAnswer, cluster=cluster) as answer:
         trigger = asyncio.run(
@@ -109,8 +115,6 @@ def pause(
     The pause lasts through a restart of the daemon and through changes of the inventory. Your name and your reason
     are recorded.
     """
-    from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
-
     switch = ScheduleSwitch("pause", get_actor(actor_option), reason)
     return run_switch(get_cli_context(ctx, output), ScheduleName(cluster, drill, maintenance), switch)
 
@@ -129,8 +133,6 @@ def resume(
 
     The next run starts at the next scheduled time. Missed runs are not repeated.
     """
-    from worker.service.schedules.schedule_actions import ScheduleName, ScheduleSwitch
-
     name = ScheduleName(cluster, drill, maintenance)
     return run_switch(get_cli_context(ctx, output), name, ScheduleSwitch("resume", get_actor(actor_option)))
 
@@ -149,10 +151,6 @@ def history(
 
     The newest run is first. The list goes back as far as the Temporal server keeps the runs.
     """
-    from worker.cli.views.schedules import render_schedule_runs
-    from worker.service.json.schedules import HistoryAnswer, build_run_answer
-    from worker.service.schedules.schedule_actions import ScheduleName, list_schedule_runs
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(HistoryAnswer, cluster=cluster):
         settings = cli.open_settings()
@@ -164,8 +162,6 @@ def history(
 
 
 def run_switch(cli: CliContext, name: ScheduleName, switch: ScheduleSwitch) -> int:
-    from worker.service.schedules.schedule_actions import SwitchAnswer, switch_schedule
-
     with cli.open_answer(SwitchAnswer, cluster=name.cluster) as answer:
         asyncio.run(switch_schedule(cli.build_wiring(), name, switch, answer, print_warning))
     audit_command = cli.format_advice(advise("audit show", answer.operation))

@@ -25,6 +25,15 @@ from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import check_confirmed_name, get_actor, parse_duration_option
 from worker.service.json.backups import BackupAnswer, PruneAnswer, build_backup_list_answer
+lazy from activities.backup.snapshot_import import IMPORT_TITLES
+lazy from worker.cli.common.local_progress import open_local_progress
+lazy from worker.cli.views.manifest import render_distrust, render_manifest
+lazy from worker.service.backup.file_names import locate_file
+lazy from worker.service.backup.listing import ReadMode, list_backups
+lazy from worker.service.backup.lookup import find_distrust, find_snapshot, read_marks
+lazy from worker.service.backup.requests import prepare_backup
+lazy from worker.service.backup.retention import ProtectionAnswer, ProtectionChange, change_protection, preview_prune
+lazy from worker.service.backup.snapshot_import import import_file, parse_import_claims
 
 # `quorate snapshots protect` and `unprotect`: exclude a backup from retention, with a name and a reason.
 
@@ -74,8 +83,6 @@ def unprotect(
 def mark_snapshot(
     ctx: typer.Context, snapshot: str, output: OutputForm, *, protects: bool, reason: str, store: str, actor: str
 ) -> int:
-    from worker.service.backup.retention import ProtectionAnswer, ProtectionChange, change_protection
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(ProtectionAnswer) as answer:
         change = ProtectionChange(snapshot=snapshot, store=store, protects=protects, actor=actor, reason=reason)
@@ -106,8 +113,6 @@ def prune(
 
     To remove old data that operations kept on the nodes, use `quorate tidy`.
     """
-    from worker.service.backup.retention import preview_prune
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(PruneAnswer, runbook="prune") as answer:
         check_confirmed_name(cluster, confirm)
@@ -181,12 +186,6 @@ def import_snapshot(
     After a successful import the exit code is 3, because a finding names who imported it. The exit code is 7 if the
     file is damaged or incomplete, and then nothing is stored.
     """
-    from activities.backup.snapshot_import import IMPORT_TITLES
-    from worker.cli.common.local_progress import open_local_progress
-    from worker.service.backup.file_names import locate_file
-    from worker.service.backup.requests import prepare_backup
-    from worker.service.backup.snapshot_import import import_file, parse_import_claims
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(BackupAnswer, runbook="backup") as answer:
         wiring = cli.build_wiring()
@@ -231,8 +230,6 @@ def ls(
     Only backups with a trusted manifest count. The table has the newest 100 backups, and the JSON output has all of
     them.
     """
-    from worker.service.backup.listing import ReadMode, list_backups
-
     cli = get_cli_context(ctx, output)
     mode = ReadMode.REBUILD if rebuild else ReadMode.COMPARE if fresh else ReadMode.CACHE
     limit = 0 if everything or cli.is_json else SNAPSHOTS_SHOWN
@@ -246,9 +243,6 @@ def show(
     ctx: typer.Context, snapshot: SnapshotId, store: StoreName = "", output: OutputOption = OutputForm.TABLE
 ) -> int:
     """Show the whole manifest of one backup."""
-    from worker.cli.views.manifest import render_distrust, render_manifest
-    from worker.service.backup.lookup import find_distrust, find_snapshot, read_marks
-
     cli = get_cli_context(ctx, output)
     wiring = cli.build_wiring()
     manifest = find_snapshot(wiring, snapshot, store, warn=print_warning)

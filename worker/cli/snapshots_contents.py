@@ -6,7 +6,7 @@ import subprocess
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -32,10 +32,26 @@ from worker.cli.views.backups import REMOVING_NOTICE, render_pulled_files, rende
 from worker.service.exit_codes import FINDINGS
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.backups import ProofAnswer, VerificationAnswer
-
-if TYPE_CHECKING:
-    from activities.drill.sandbox_session import ServedBackup
-
+lazy from activities.drill.sandbox_session import ServedBackup
+lazy from worker.cli.common.local_progress import open_local_progress
+lazy from worker.cli.views.extract import format_extract_heading, render_extract_result
+lazy from worker.service.backup.browse import browse_backup, open_kubeconfig
+lazy from worker.service.backup.extract import (
+    EXTRACT_TITLES,
+    ExtractAnswer,
+    extract_objects,
+    prepare_extraction,
+    prepare_sandbox_session,
+)
+lazy from worker.service.backup.pull import (
+    CheckedSnapshot,
+    plan_steps_by_hand,
+    prepare_pull,
+    pull_backup,
+    verify_moment,
+    verify_snapshot,
+)
+lazy from worker.service.backup.requests import prepare_proof, prepare_verification
 
 # `quorate snapshots browse`: run kubectl on the contents of a backup.
 
@@ -71,9 +87,6 @@ def browse(
     To get a namespace as files for `kubectl`, use `quorate snapshots extract`. To get etcd's snapshot file, use
     `quorate snapshots pull`.
     """
-    from worker.service.backup.browse import browse_backup
-    from worker.service.backup.extract import prepare_sandbox_session
-
     choice = read_moment_choice(at, revision)
     words = command or find_shell()
     if shutil.which(words[0]) is None:
@@ -111,8 +124,6 @@ def run_with_kubeconfig(command: list[str], backup: ServedBackup) -> int:
 
     Returns its exit code as a shell does: 128 plus the number of the signal that ended it.
     """
-    from worker.service.backup.browse import open_kubeconfig
-
     with open_kubeconfig(backup) as variables, ctrl_c_for_child():
         code = subprocess.run(command, env={**os.environ, **variables}, check=False).returncode
     return code if code >= 0 else 128 - code
@@ -163,10 +174,6 @@ def extract(
     ones. To look at a backup with kubectl, use `quorate snapshots browse`. To get etcd's snapshot file, use `quorate
     snapshots pull`.
     """
-    from worker.cli.common.local_progress import open_local_progress
-    from worker.cli.views.extract import format_extract_heading, render_extract_result
-    from worker.service.backup.extract import EXTRACT_TITLES, ExtractAnswer, extract_objects, prepare_extraction
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(ExtractAnswer) as answer:
         choice = read_moment_choice(at, revision)
@@ -237,9 +244,6 @@ def pull(
     To get Kubernetes objects as files, use `quorate snapshots extract`. To look at them with kubectl, use `quorate
     snapshots browse`.
     """
-    from worker.cli.common.local_progress import open_local_progress
-    from worker.service.backup.pull import CheckedSnapshot, plan_steps_by_hand, prepare_pull, pull_backup
-
     cli = get_cli_context(ctx, output)
     snapshot_file, bundle_file = (path.absolute() if path else None for path in (to, bundle))
     with cli.open_answer(CheckedSnapshot) as answer:
@@ -326,8 +330,6 @@ def verify(
 
     With --at or --revision, Quorate checks the snapshot of that moment in place of a backup.
     """
-    from worker.service.backup.requests import prepare_proof, prepare_verification
-
     if on_member and not restore:
         raise BadInput("--on-member says where a backup is restored, so it needs --restore")
     if everything and (restore or "/" in snapshot):
@@ -365,8 +367,6 @@ def verify(
 def verify_in_this_process(
     cli: CliContext, snapshot: str, actor: str, *, at: str | None, revision: int | None, store: str
 ) -> int:
-    from worker.service.backup.pull import CheckedSnapshot, verify_moment, verify_snapshot
-
     with cli.open_answer(CheckedSnapshot) as answer:
         wiring, moment = cli.build_wiring(), None
         if choice := read_moment_choice(at, revision):

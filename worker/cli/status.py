@@ -2,7 +2,8 @@
 
 import gc
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -11,10 +12,12 @@ from worker.cli.common.options import OutputOption
 from worker.cli.common.output import OutputForm, print_json, print_text, print_warning
 from worker.service.exit_codes import FINDINGS
 from worker.service.settings import gc_disabled
-
-if TYPE_CHECKING:
-    from worker.service.diagnosis.fleet import FleetFilter
-    from worker.service.diagnosis.overview import Overview
+lazy from worker.runtime.store_wiring import CLI_CHAIN
+lazy from worker.runtime.wiring import Wiring
+lazy from worker.service.diagnosis.fleet import FEW_CLUSTERS, FleetFilter
+lazy from worker.service.diagnosis.fleet_file import read_overview_without_parsing, read_published_overview
+lazy from worker.service.diagnosis.fresh_overview import read_overview
+lazy from worker.service.diagnosis.overview import Overview
 
 StateOption = Annotated[
     list[str] | None,
@@ -79,9 +82,6 @@ def status(
 
 def load_overview(cli: CliContext, selection: FleetFilter, *, fresh: bool) -> Overview:
     """Use what the daemon knows about a large fleet. Otherwise load the adapters, and ask the nodes."""
-    from worker.service.diagnosis.fleet import FEW_CLUSTERS
-    from worker.service.diagnosis.fleet_file import read_overview_without_parsing, read_published_overview
-
     if not fresh and (overview := read_overview_without_parsing(cli.config, selection)):
         cli.is_inventory_valid = True
         return overview
@@ -92,10 +92,4 @@ def load_overview(cli: CliContext, selection: FleetFilter, *, fresh: bool) -> Ov
                 return overview
             print_warning("no active daemon on this machine has recent figures, so the nodes are asked")
         gc.enable()  # many surveys leave much garbage
-    import asyncio
-
-    from worker.runtime.store_wiring import CLI_CHAIN
-    from worker.runtime.wiring import Wiring
-    from worker.service.diagnosis.fresh_overview import read_overview
-
     return asyncio.run(read_overview(Wiring(settings, CLI_CHAIN, timeout_s=cli.timeout_s), selection, print_warning))

@@ -1,8 +1,8 @@
 """The commands that follow and steer one operation: watch it, resolve its hold, cancel, adopt or accept it."""
 
-import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -15,9 +15,13 @@ from worker.cli.common.output import OutputForm, print_text, print_warning
 from worker.service.answer import Answer
 from worker.service.inputs import get_actor, parse_duration_option
 from worker.service.json.results import ChangeAnswer, HeldChangeAnswer
-
-if TYPE_CHECKING:
-    from quorate.engine.operation import AdoptedOperation
+lazy from quorate.engine.operation import AdoptedOperation
+lazy from worker.cli.views.plan import format_stopped_step, render_plan
+lazy from worker.service.json.plans import AdoptedPlanAnswer, build_plan_answer
+lazy from worker.service.operations import plan_and_run
+lazy from worker.service.operations.operations_list import find_latest_operation, read_final_result
+lazy from worker.service.operations.steering import accept_regressions
+lazy from worker.service.records.record_lookup import LATEST_OPERATION
 
 
 def retry(
@@ -158,9 +162,6 @@ def watch(
 
     Ctrl-C ends only the display, and the operation continues. The exit code is that of the operation.
     """
-    from worker.service.operations.operations_list import find_latest_operation, read_final_result
-    from worker.service.records.record_lookup import LATEST_OPERATION
-
     cli = get_cli_context(ctx, output)
     settings = cli.open_settings()
     with cli.open_answer(ChangeAnswer, runbook="restore", operation=operation or None) as answer:
@@ -183,9 +184,6 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
     If the operation only waits for a second person, use `quorate approve`. To end the findings about an operation
     that has ended, use `quorate accept`.
     """
-    from worker.cli.views.plan import format_stopped_step
-    from worker.service.operations import plan_and_run
-
     cli = get_cli_context(ctx, shared.output)
     with cli.open_answer(HeldChangeAnswer, runbook="restore") as answer:
         wiring = cli.build_wiring()
@@ -212,9 +210,6 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
 
 def show_adoption(cli: CliContext, adopted: AdoptedOperation) -> int:
     """Show the plan that the nodes have kept, and the step at which an adoption would hold it."""
-    from worker.cli.views.plan import format_stopped_step, render_plan
-    from worker.service.json.plans import AdoptedPlanAnswer, build_plan_answer
-
     operation = adopted.plan.operation
     if not cli.is_json:
         print_text(render_plan(adopted.plan, cli.style))
@@ -238,8 +233,6 @@ def accept(ctx: typer.Context, operation: OperationId, output: OutputOption = Ou
     To let a plan run that waits for a second person, use `quorate approve`. To take over an operation whose daemon is
     lost, use `quorate adopt`.
     """
-    from worker.service.operations.steering import accept_regressions
-
     cli = get_cli_context(ctx, output)
     with cli.open_answer(Acceptance, operation=operation) as answer:
         answer.accepted = accept_regressions(cli.open_settings(), operation)

@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -24,14 +25,33 @@ from worker.cli.common.options import (
 )
 from worker.cli.views.terminal import format_next
 from worker.service.exit_codes import FINDINGS
-
-if TYPE_CHECKING:
-    from quorate.engine.operation import OperationRequest
-    from quorate.engine.undeletion import Untouched
-    from worker.service.backup.pull import Progress
-    from worker.service.json.undelete import UndeleteAnswer
-    from worker.service.undelete.undelete import PlannedUndelete
-
+lazy from quorate.engine.operation import OperationRequest
+lazy from quorate.engine.undeletion import UndeleteChoice, Untouched
+lazy from quorate.undelete.differences import advise_mending
+lazy from worker.cli.common.follow import print_result
+lazy from worker.cli.common.interrupts import cleanup_on_interrupt
+lazy from worker.cli.common.local_progress import open_local_progress
+lazy from worker.cli.common.operation_options import advise_real_command, end_dry_run
+lazy from worker.cli.common.planned_command import check_requester, follow_planned_operation, print_refusal
+lazy from worker.cli.common.questions import ask_for_name, check_confirmation
+lazy from worker.cli.common.sudo_consent import plan_with_consent
+lazy from worker.cli.views.backups import REMOVING_NOTICE
+lazy from worker.cli.views.changes import render_differences
+lazy from worker.cli.views.plan import render_plan
+lazy from worker.service.backup.pull import Progress
+lazy from worker.service.json.plans import build_dry_run_plan
+lazy from worker.service.json.undelete import RevertAnswer, UndeleteAnswer, build_undelete_plan, reversion_json
+lazy from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
+lazy from worker.service.undelete.revert import RevertQuery, build_revert_request, prepare_revert, read_change_query
+lazy from worker.service.undelete.undelete import (
+    EXACT_PLANNING_TITLES,
+    PLANNING_TITLES,
+    PlannedUndelete,
+    build_undelete_request,
+    find_deletion_scope,
+    list_source_options,
+    plan_undelete,
+)
 
 ObjectsArgument = Annotated[
     list[str] | None,
@@ -99,24 +119,7 @@ def undelete(
     If the objects still exist but were changed, use `quorate revert`. To get them as files and leave the cluster as
     it is, use `quorate snapshots extract`. To take the whole cluster back, use `quorate restore`.
     """
-    import asyncio
-
-    from quorate.engine.undeletion import UndeleteChoice, Untouched
     from quorate.undelete.runbook import RUNBOOK
-    from worker.cli.common.follow import print_result
-    from worker.cli.common.operation_options import advise_real_command, end_dry_run
-    from worker.cli.common.planned_command import check_requester, follow_planned_operation, print_refusal
-    from worker.cli.common.questions import ask_for_name, check_confirmation
-    from worker.cli.common.sudo_consent import plan_with_consent
-    from worker.cli.views.plan import render_plan
-    from worker.service.json.undelete import UndeleteAnswer, build_undelete_plan
-    from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
-    from worker.service.undelete.undelete import (
-        build_undelete_request,
-        find_deletion_scope,
-        list_source_options,
-        plan_undelete,
-    )
 
     cli = get_cli_context(ctx, shared.output)
     with cli.open_answer(UndeleteAnswer, runbook="undelete", after_refusal=advise("page", "undelete")) as answer:
@@ -170,11 +173,6 @@ def undelete(
 
 @contextmanager
 def open_planning_progress(cli: CliContext, cluster: str, *, is_exact: bool) -> Iterator[Progress]:
-    from worker.cli.common.interrupts import cleanup_on_interrupt
-    from worker.cli.common.local_progress import open_local_progress
-    from worker.cli.views.backups import REMOVING_NOTICE
-    from worker.service.undelete.undelete import EXACT_PLANNING_TITLES, PLANNING_TITLES
-
     titles, place = (EXACT_PLANNING_TITLES, "cluster") if is_exact else (PLANNING_TITLES, "sandbox")
     with (
         nullcontext() if is_exact else cleanup_on_interrupt(REMOVING_NOTICE),
@@ -193,8 +191,6 @@ def check_way_and_state(*, exact: bool, through_api: bool, deletion: int | None,
 
 
 def print_unchanged(cli: CliContext, answer: UndeleteAnswer, untouched: Untouched) -> int:
-    from quorate.undelete.differences import advise_mending
-
     answer.add_untouched(untouched, cli.format_advice)
     text = "\nThere is nothing to create, so nothing was changed."
     if untouched.lost:
@@ -252,20 +248,7 @@ def revert(
     extract`. To take the whole cluster back, use `quorate restore`. To undo a held operation of Quorate, use `quorate
     rollback`.
     """
-    import asyncio
-
     from quorate.undelete.revert import RUNBOOK, advise_after_revert, get_reversion
-    from worker.cli.common.follow import print_result
-    from worker.cli.common.operation_options import end_dry_run
-    from worker.cli.common.planned_command import check_requester, follow_planned_operation
-    from worker.cli.common.questions import ask_for_name, check_confirmation
-    from worker.cli.common.sudo_consent import plan_with_consent
-    from worker.cli.views.changes import render_differences
-    from worker.cli.views.plan import render_plan
-    from worker.service.json.plans import build_dry_run_plan
-    from worker.service.json.undelete import RevertAnswer, reversion_json
-    from worker.service.operations.plan_and_run import PlannedRequest, check_daemon_runs, has_free_daemon
-    from worker.service.undelete.revert import RevertQuery, build_revert_request, prepare_revert, read_change_query
 
     cli = get_cli_context(ctx, shared.output)
     with cli.open_answer(RevertAnswer, runbook="revert", after_refusal=advise("page", "revert")) as answer:

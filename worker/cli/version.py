@@ -1,6 +1,7 @@
 """`quorate version` and `quorate --version`."""
 
 import json
+lazy from importlib import metadata
 
 import typer
 
@@ -22,8 +23,6 @@ def version(output: OutputOption = OutputForm.TABLE) -> int:
 
     If Quorate was installed from a git URL, the commit is printed too.
     """
-    from importlib import metadata
-
     distribution = metadata.distribution("quorate")
     origin = json.loads(distribution.read_text("direct_url.json") or "{}")
     commit = origin.get("vcs_info", {}).get("commit_id")

@@ -9,7 +9,6 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -21,9 +20,8 @@ from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
 from worker.service.diagnosis.cluster_summary import ClusterSummary
 from worker.service.diagnosis.fleet import Fleet, FleetSource
-
-if TYPE_CHECKING:  # a daemon without a console does not load its libraries
-    from worker.console.request import ConsoleBackend
+lazy from worker.console.request import ConsoleBackend
+lazy from worker.console.server import serve_console
 
 FOLLOW_S = 1.0
 STANDBY_REASON = "this daemon is not the active one, so it does not watch the cluster"
@@ -115,9 +113,6 @@ class ConsoleEndpoint(ExitStack):
             self._publish_status("", str(error))
 
     def _start_server(self, console: Console) -> str:
-        from worker.console.request import ConsoleBackend
-        from worker.console.server import serve_console
-
         self.backend = self.backend or ConsoleBackend(self.wiring, self.operations, self.fleet_source)
         self._set_fleet_source(self.fleet_source)
         address = self.enter_context(serve_console(self.backend, console))

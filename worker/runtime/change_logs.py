@@ -16,6 +16,7 @@ from quorate.engine.operation_records import find_used_snapshots
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore
 from worker.inventory_file import Settings
+lazy from activities.backup.backup_removal import find_snapshots_in_use
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +72,6 @@ class ChangeLogs:
 
     def _find_used_backups(self, cluster: str) -> set[str]:
         """Find the backups of open restores. A restore reads all stores, but its plan is in one, or only here."""
-        from activities.backup.backup_removal import find_snapshots_in_use
-
         settings = self.get_settings()
         if not settings.get_cluster(cluster).backup.copies:
             return set()

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import cache
 from importlib import metadata
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from temporalio.api.enums.v1 import TaskQueueType
 from temporalio.api.taskqueue.v1 import TaskQueue
@@ -71,10 +71,8 @@ from worker.runtime.temporal_server import SEARCH_ATTRIBUTES
 from worker.state import state_directory
 from worker.state.state_files import read_json_object
 from workflows.timeouts import describe_failure
-
-if TYPE_CHECKING:
-    from quorate.backup_runbooks.backup import BackupProgress
-    from quorate.engine.operation import OperationProgress
+lazy from quorate.backup_runbooks.backup import BACKUP_STEPS, BackupProgress
+lazy from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress, StepRecord
 
 STATUS_TIMEOUT = timedelta(seconds=2)
 ANSWER_TIMEOUT = timedelta(seconds=30)
@@ -349,8 +347,6 @@ class OperationsClient:
 
     async def refresh_status(self, run: OperationRun, previous: OperationStatus) -> OperationStatus:
         """Read the status: one describe, which needs no worker, and one query, which does."""
-        from quorate.engine.operation import AwaitedApproval, Hold
-
         description = await self.get_run_handle(run).describe(rpc_timeout=RPC_TIMEOUT)
         is_closed = description.status is not WorkflowExecutionStatus.RUNNING
         progress = await self.query_progress(run) if run.has_step_history or not is_closed else None
@@ -392,9 +388,6 @@ class OperationsClient:
 
     async def query_progress(self, run: OperationRun) -> OperationProgress | None:
         """Query the progress; None if no worker answers."""
-        from quorate.backup_runbooks.backup import BackupProgress
-        from quorate.engine.operation import OperationProgress
-
         result_type: Any = BackupProgress if get_abilities(run.kind).stores_backup else OperationProgress
         try:
             answer = await self.get_run_handle(run).query(
@@ -504,9 +497,6 @@ def finish_running_step(progress: OperationProgress) -> OperationProgress:
 
 def convert_backup_progress(progress: BackupProgress) -> OperationProgress:
     """Convert the progress of a backup, which has one step at a time on one node."""
-    from quorate.backup_runbooks.backup import BACKUP_STEPS
-    from quorate.engine.operation import OperationProgress, StepRecord
-
     done_steps = tuple(StepRecord(step.key, "cluster", "done") for step in BACKUP_STEPS[: progress.number - 1])
     return OperationProgress(
         operation=progress.operation,

@@ -8,6 +8,8 @@ public API, which never changes them.
 import json
 from urllib.parse import quote
 
+lazy import grpc
+
 from quorate.common.protobuf import encode_protobuf_field, read_protobuf_fields, read_protobuf_integers
 from quorate.engine.temporal_names import DUE_WORKFLOWS, ServerNames
 from worker.inventory_file import HasState
@@ -48,8 +50,6 @@ def list_runs_if_idle(settings: HasState, limit: int) -> tuple[OperationRun, ...
     server, ownership = read_last_server(settings.state), read_recorded_ownership(settings)
     if not (namespace and server and ownership and is_daemon_ready(settings)):
         return None
-    import grpc  # without a daemon, a listing does not need it
-
     target = f"unix:{quote(get_socket_path(settings.state))}" if server.private else f"ipv4:{server.address}"
     try:
         with grpc.insecure_channel(target, CHANNEL_OPTIONS) as channel:

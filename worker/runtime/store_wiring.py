@@ -7,7 +7,6 @@ import os
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from importlib import metadata
-from typing import TYPE_CHECKING
 
 from activities.adapters.crypto.signatures import Ed25519SigningKey, SshSignatures, find_public_key, load_signing_key
 from activities.adapters.local.local_secrets import LocalSecrets
@@ -23,10 +22,7 @@ from worker.inventory_file import Settings
 from worker.runtime.configured_stores import ConfiguredStores
 from worker.runtime.namespace_ownership import SIGNING_KEY_FILE
 from worker.state.store_cache import open_store_cache
-
-if TYPE_CHECKING:
-    from activities.adapters.stores.azure_clients import AzureStores
-
+lazy from activities.adapters.stores.azure_clients import AzureStores
 
 CLI_CHAIN = "cli"  # audit chain of commands
 
@@ -102,8 +98,6 @@ AZURE_PACKAGES = {"azure-identity": "1.27", "azure-storage-blob": "12.31"}  # lo
 
 def load_azure_stores(secrets: SecretResolver) -> AzureStores:
     require_azure_extra()
-    from activities.adapters.stores.azure_clients import AzureStores
-
     return AzureStores(secrets)
 
 

@@ -23,6 +23,7 @@ from quorate.common.errors import Denied, Unreachable
 from worker.inventory_file import Settings
 from worker.runtime.temporal_server import SEARCH_ATTRIBUTES, get_socket_path, read_last_server
 from worker.state import state_directory
+lazy from worker.runtime.store_wiring import StoreWiring
 
 RPC_TIMEOUT = timedelta(seconds=5)
 CONNECT_S = 15.0  # a server that accepts connections but never answers would block forever
@@ -123,8 +124,6 @@ def read_api_key(settings: Settings) -> str | None:
 
 def get_secret_resolver(settings: Settings) -> Callable[[str], bytes]:
     """Return a resolver for secrets. The adapters are loaded only if the settings have a secret."""
-    from worker.runtime.store_wiring import StoreWiring
-
     return StoreWiring(settings, "tls").secrets.resolve
 
 

@@ -18,6 +18,7 @@ from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 from typing import IO
+lazy import sqlite3
 
 from activities.durable_files import make_private_directory, replace_file
 from activities.path_checks import path_exists
@@ -166,8 +167,6 @@ def has_oversized_wal(database: Path) -> bool:
 
 def empty_wal(database: Path) -> None:
     """Move the write-ahead log into the database of a stopped server. After a failure, the server reads the log."""
-    import sqlite3  # commands load this module too
-
     with suppress(sqlite3.Error), closing(sqlite3.connect(database)) as connection:
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 

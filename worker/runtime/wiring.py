@@ -54,44 +54,58 @@ from worker.state.recorded_facts import has_restored_id, list_drilled_clusters, 
 from worker.state.recorded_nodes import LeftOutRecords, has_operation_finished
 from worker.state.removed_members import RemovedMemberNotes
 from worker.state.store_gaps import read_store_gaps
+lazy from activities.adapters.crypto.record_cipher import decrypt_record
+lazy from activities.adapters.crypto.x509 import X509Composer, X509Issuer
+lazy from activities.adapters.etcd.metrics import EtcdMetrics
+lazy from activities.adapters.etcd.watch import GrpcWatchedMembers
+lazy from activities.adapters.http import HttpWebhooks
+lazy from activities.adapters.kube_api import PROMPT_TIMEOUT, KubeApis
+lazy from activities.adapters.local.credential_files import LocalCredentialFiles
+lazy from activities.adapters.local.release_files import LocalReleases
+lazy from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
+lazy from activities.backup.backup_removal import PruneActivities
+lazy from activities.backup.backup_verification import VerifyActivities
+lazy from activities.backup.snapshot_import import SnapshotImport
+lazy from activities.backup.snapshot_upload import SnapshotActivities
+lazy from activities.cluster.api_rights import ApiRights, explain_unusable_kubeconfig
+lazy from activities.cluster.certificate_survey import CertificateSurveyor
+lazy from activities.cluster.claim_scan import ClaimScan
+lazy from activities.cluster.cluster_observer import ClusterObserver
+lazy from activities.cluster.fresh_plans import FreshPlans
+lazy from activities.cluster.health_details import HealthDetails
+lazy from activities.cluster.host_key_trust import HostKeyTrust
+lazy from activities.cluster.queries import ForwardedApis
+lazy from activities.continuous.change_log import ChangeLog, KnownRecords
+lazy from activities.continuous.log_upkeep import UpkeepResult
+lazy from activities.drill.sandbox_api_server import ApiServerActivities
+lazy from activities.drill.sandbox_restore import SandboxActivities
+lazy from activities.drill.sandbox_session import SandboxSession
+lazy from activities.engine.record_writer import RecordWriter
+lazy from activities.engine.services import StepTracker
+lazy from activities.engine.worker_audit import RunEvents
+lazy from activities.planning import PlanActivities
+lazy from activities.restore.site.survey import BundleOpener, SiteSurveyor
+lazy from activities.rolling.survey import RollingSurveyor
+lazy from activities.undelete.control_plane import ControlPlanes
+lazy from activities.undelete.deleted_objects import DeletedObjects
+lazy from activities.undelete.exact_activities import ExactActivities
+lazy from activities.undelete.fenced_activities import FencedActivities
+lazy from activities.undelete.former_records import RecordSources
+lazy from activities.undelete.handover import ObjectHandover
+lazy from activities.undelete.live_objects import LiveClusters
+lazy from activities.undelete.planner import plan_chosen_undelete
+lazy from activities.undelete.prefix_activities import PrefixActivities
+lazy from activities.undelete.revert_activities import RevertActivities
+lazy from activities.undelete.undelete_activities import UndeleteActivities
+lazy from quorate.backup.store_listing import StoreGap
+lazy from quorate.cluster.state import Lineage
+lazy from quorate.engine.operation import OperationRequest
+lazy from quorate.engine.plan import Plan
+lazy from worker.runtime.change_logs import ChangeLogs
+lazy from worker.runtime.proxies import find_proxy
 
 if TYPE_CHECKING:
-    from activities.adapters.crypto.x509 import X509Composer
-    from activities.adapters.etcd.metrics import EtcdMetrics
-    from activities.adapters.etcd.watch import GrpcWatchedMembers
-    from activities.adapters.http import HttpWebhooks
-    from activities.adapters.kube_api import KubeApis
-    from activities.adapters.local.credential_files import LocalCredentialFiles
-    from activities.adapters.local.release_files import LocalReleases
-    from activities.backup.backup_removal import PruneActivities
-    from activities.backup.backup_verification import VerifyActivities
-    from activities.backup.snapshot_import import SnapshotImport
-    from activities.cluster.api_rights import ApiRights
-    from activities.cluster.claim_scan import ClaimScan
-    from activities.cluster.cluster_observer import ClusterObserver
-    from activities.cluster.fresh_plans import FreshPlans
-    from activities.cluster.health_details import HealthDetails
-    from activities.cluster.host_key_trust import HostKeyTrust
-    from activities.continuous.change_log import ChangeLog, KnownRecords
-    from activities.continuous.log_upkeep import UpkeepResult
-    from activities.drill.sandbox_session import SandboxSession
-    from activities.engine.record_writer import RecordWriter
-    from activities.engine.services import StepTracker
-    from activities.engine.worker_audit import RunEvents
-    from activities.planning import PlanActivities
-    from activities.restore.site.survey import BundleOpener
-    from activities.undelete.exact_activities import ExactActivities
-    from activities.undelete.fenced_activities import FencedActivities
-    from activities.undelete.handover import ObjectHandover
-    from activities.undelete.prefix_activities import PrefixActivities
-    from activities.undelete.revert_activities import RevertActivities
-    from activities.undelete.undelete_activities import UndeleteActivities
-    from quorate.backup.store_listing import StoreGap
-    from quorate.cluster.state import Lineage
     from quorate.continuous.follower_state import FollowerState
-    from quorate.engine.operation import OperationRequest
-    from quorate.engine.plan import Plan
-    from worker.runtime.change_logs import ChangeLogs
 
 PROBE_TIMEOUT_S = 1.0  # for each answer to the probe of a drill
 # For nodes and stores that accept a connection and are slow.
@@ -122,8 +136,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def run_events(self) -> RunEvents:
-        from activities.engine.worker_audit import RunEvents
-
         return RunEvents()
 
     @cached_property
@@ -137,8 +149,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def watched_members(self) -> GrpcWatchedMembers:
-        from activities.adapters.etcd.watch import GrpcWatchedMembers
-
         return GrpcWatchedMembers(GrpcEtcds(self.secrets, links=self.links), self.hosts)
 
     @cached_property
@@ -205,8 +215,6 @@ class Wiring(StoreWiring):
 
     def open_change_log(self, cluster: str, store: str = "") -> ChangeLog:
         """Open the change log of a cluster in the store of this name, or else for reading in all its stores."""
-        from activities.continuous.change_log import ChangeLog
-
         policy, settings = self.settings.get_cluster(cluster).backup, self.settings.get_store(cluster, store)
         return ChangeLog(
             store=self.choose_stores(store).at(settings),
@@ -232,8 +240,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def change_logs(self) -> ChangeLogs:
-        from worker.runtime.change_logs import ChangeLogs
-
         return ChangeLogs(
             get_settings=lambda: self.settings,
             open_log=self.open_change_log,
@@ -300,17 +306,12 @@ class Wiring(StoreWiring):
         return ClusterNotes(self.settings.state, "setback", get_type_adapter(NotedSetback))
 
     def _plan_site_restore(self, surveyor: RestoreSurveyor, request: OperationRequest[Any]) -> Plan:
-        from activities.restore.site.survey import SiteSurveyor
-
         return SiteSurveyor(
             surveyor=surveyor, opener=self.bundle_opener, clusters=self.settings.inventory.clusters
         ).plan_restore(request)
 
     @cached_property
     def bundle_opener(self) -> BundleOpener:
-        from activities.adapters.crypto.x509 import X509Issuer
-        from activities.restore.site.survey import BundleOpener
-
         return BundleOpener(
             cipher=self.cipher,
             secrets=self.secrets,
@@ -323,8 +324,6 @@ class Wiring(StoreWiring):
         return forwarding_refusal(self.hosts, node, host, port)
 
     def explain_unusable_kubeconfig(self, reference: str) -> str:
-        from activities.cluster.api_rights import explain_unusable_kubeconfig
-
         return explain_unusable_kubeconfig(self.kube_apis, reference)
 
     def explain_missing_rights(self, name: str, cluster: Cluster) -> str:
@@ -332,9 +331,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def api_rights(self) -> ApiRights:
-        from activities.cluster.api_rights import ApiRights
-        from activities.cluster.queries import ForwardedApis
-
         return ApiRights(ForwardedApis(self.short_timeout_apis, self.hosts), self.links)
 
     @cached_property
@@ -355,38 +351,26 @@ class Wiring(StoreWiring):
 
     @cached_property
     def certificate_composer(self) -> X509Composer:
-        from activities.adapters.crypto.x509 import X509Composer
-
         return X509Composer()
 
     @cached_property
     def credential_files(self) -> LocalCredentialFiles:
-        from activities.adapters.local.credential_files import LocalCredentialFiles
-
         return LocalCredentialFiles()
 
     @cached_property
     def etcd_metrics(self) -> EtcdMetrics:
-        from activities.adapters.etcd.metrics import EtcdMetrics
-
         return EtcdMetrics(self.secrets, self.links)
 
     @cached_property
     def health_details(self) -> HealthDetails:
-        from activities.cluster.health_details import HealthDetails
-
         return HealthDetails(etcds=self.etcds, meters=self.etcd_metrics, apis=self.kube_apis, tunnels=self.hosts)
 
     @cached_property
     def kube_apis(self) -> KubeApis:
-        from activities.adapters.kube_api import KubeApis
-
         return KubeApis(self.secrets, links=self.links)
 
     @cached_property
     def short_timeout_apis(self) -> KubeApis:
-        from activities.adapters.kube_api import PROMPT_TIMEOUT, KubeApis
-
         return KubeApis(self.secrets, PROMPT_TIMEOUT, self.links)
 
     @cached_property
@@ -395,9 +379,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def webhooks(self) -> HttpWebhooks:
-        from activities.adapters.http import HttpWebhooks
-        from worker.runtime.proxies import find_proxy
-
         return HttpWebhooks(find_proxy)
 
     @cached_property
@@ -406,15 +387,10 @@ class Wiring(StoreWiring):
 
     @cached_property
     def fresh_plans(self) -> FreshPlans:
-        from activities.cluster.fresh_plans import FreshPlans
-
         return FreshPlans()
 
     @cached_property
     def observer(self) -> ClusterObserver:
-        from activities.cluster.cluster_observer import ClusterObserver
-        from activities.cluster.queries import ForwardedApis
-
         return ClusterObserver(
             self.hosts, ForwardedApis(self.kube_apis, self.hosts), self.certificate_reader, self.links
         )
@@ -442,11 +418,6 @@ class Wiring(StoreWiring):
         )
 
     def _build_planning(self, surveyor: RestoreSurveyor) -> PlanActivities:
-        from activities.cluster.certificate_survey import CertificateSurveyor
-        from activities.cluster.queries import ForwardedApis
-        from activities.planning import PlanActivities
-        from activities.rolling.survey import RollingSurveyor
-
         hosts = surveyor.hosts
         certificates = CertificateSurveyor(hosts=hosts, certificates=self.certificate_reader, secrets=self.secrets)
         rolling = RollingSurveyor(
@@ -471,19 +442,12 @@ class Wiring(StoreWiring):
         return list_tried_distributions(self.settings.inventory, list_drilled_clusters(self.settings.operations))
 
     def _plan_undelete(self, _: Runbook, request: OperationRequest) -> Plan:
-        from activities.undelete.planner import plan_chosen_undelete
-
         return plan_chosen_undelete(
             request, keys=self.prefix_activities, records=self.exact_activities, objects=self.undelete_activities
         )
 
     @cached_property
     def exact_activities(self) -> ExactActivities:
-        from activities.adapters.crypto.record_cipher import decrypt_record
-        from activities.undelete.control_plane import ControlPlanes
-        from activities.undelete.exact_activities import ExactActivities
-        from activities.undelete.former_records import RecordSources
-
         sources = RecordSources(
             services=self.recovery_services, etcds=self.etcds, open_log=self.change_logs.open_requested_log
         )
@@ -497,20 +461,14 @@ class Wiring(StoreWiring):
 
     @cached_property
     def fenced_activities(self) -> FencedActivities:
-        from activities.undelete.fenced_activities import FencedActivities
-
         return FencedActivities(self.exact_activities)
 
     @cached_property
     def prefix_activities(self) -> PrefixActivities:
-        from activities.undelete.prefix_activities import PrefixActivities
-
         return PrefixActivities(self.services, self.exact_activities.sources, self.object_handover)
 
     @cached_property
     def revert_activities(self) -> RevertActivities:
-        from activities.undelete.revert_activities import RevertActivities
-
         exact = self.exact_activities
         return RevertActivities(
             services=self.services, sources=exact.sources, planes=exact.planes, clusters=exact.clusters
@@ -518,10 +476,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def undelete_activities(self) -> UndeleteActivities:
-        from activities.undelete.deleted_objects import DeletedObjects
-        from activities.undelete.live_objects import LiveClusters
-        from activities.undelete.undelete_activities import UndeleteActivities
-
         deleted = DeletedObjects(
             get_inventory=lambda: self.settings.inventory,
             open_session=lambda tick: self.open_sandbox_session(warn=tick, track_step=track_nothing, tick=tick),
@@ -537,8 +491,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def object_handover(self) -> ObjectHandover:
-        from activities.undelete.handover import ObjectHandover
-
         return ObjectHandover(
             state=self.settings.state,
             cipher=self.cipher,
@@ -547,14 +499,10 @@ class Wiring(StoreWiring):
 
     @cached_property
     def releases(self) -> LocalReleases:
-        from activities.adapters.local.release_files import LocalReleases
-
         return LocalReleases()
 
     @cached_property
     def claim_scan(self) -> ClaimScan:
-        from activities.cluster.claim_scan import ClaimScan
-
         return ClaimScan(self.hosts)
 
     @cached_property
@@ -603,8 +551,6 @@ class Wiring(StoreWiring):
 
     @cached_property
     def record_writer(self) -> RecordWriter:
-        from activities.engine.record_writer import RecordWriter
-
         return RecordWriter(
             root=self.settings.operations,
             journals=self.journals.at,
@@ -624,28 +570,18 @@ class Wiring(StoreWiring):
 
     @cached_property
     def host_key_trust(self) -> HostKeyTrust:
-        from activities.adapters.ssh.known_hosts_files import LocalKnownHosts
-        from activities.cluster.host_key_trust import HostKeyTrust
-
         return HostKeyTrust(keys=self.hosts, files=LocalKnownHosts(), journals=self.journals.at, clock=time)
 
     @cached_property
     def prune_activities(self) -> PruneActivities:
-        from activities.backup.backup_removal import PruneActivities
-
         return PruneActivities(self.services, self.settings.operations)
 
     @cached_property
     def verify_activities(self) -> VerifyActivities:
-        from activities.backup.backup_verification import VerifyActivities
-
         return VerifyActivities(self.services)
 
     @cached_property
     def snapshot_import(self) -> SnapshotImport:
-        from activities.backup.snapshot_import import SnapshotImport
-        from activities.backup.snapshot_upload import SnapshotActivities
-
         return SnapshotImport(
             SnapshotActivities(services=self.recovery_services, signing=self.signing_key, uploads=self.uploads)
         )
@@ -657,10 +593,6 @@ class Wiring(StoreWiring):
 
         `warn` receives reasons for waiting, and `tick` receives what the running step does.
         """
-        from activities.drill.sandbox_api_server import ApiServerActivities
-        from activities.drill.sandbox_restore import SandboxActivities
-        from activities.drill.sandbox_session import SandboxSession
-
         services = replace(self.recovery_services, tick=tick)
         return SandboxSession(
             services=services,

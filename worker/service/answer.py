@@ -10,13 +10,12 @@ from collections.abc import Mapping
 from datetime import datetime
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, Self, dataclass_transform
+from typing import Any, ClassVar, Self, dataclass_transform
+
+lazy from pydantic import TypeAdapter
 
 from quorate.common.advice import Advice, AdviceFormat
 from quorate.common.errors import QuorateError
-
-if TYPE_CHECKING:
-    from pydantic import TypeAdapter
 
 ABSENT: Any = object()  # the default of a field that the JSON has only if it is given
 NOT_IN_JSON: Any = object()  # the default of an attribute that only views read
@@ -115,8 +114,6 @@ def to_json_value(value: object) -> Any:
 
 @cache
 def get_json_adapter(kind: type) -> TypeAdapter[Any]:
-    from pydantic import TypeAdapter  # `--help` does not need pydantic
-
     return TypeAdapter(kind)
 
 

@@ -4,20 +4,20 @@ import secrets
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
+lazy import getpass
 
 from quorate.common.actor_names import NAME_PLACEHOLDER
 from quorate.common.control_characters import show_on_one_line
 from quorate.common.errors import BadInput
 from quorate.common.operation_ids import format_operation_id
 from quorate.common.released_strings import RETIRED_GATE_IDS, mentions_proof
+lazy from quorate.inventory.fields import parse_duration_s
 
 # What every request needs: the name of the requester, an id for the operation, and durations that were typed.
 
 
 def get_actor(option: str) -> str:
     """Return the name of the requester. BadInput if it could forge a line in a plan or a record."""
-    import getpass
-
     name = option.strip(" ") or getpass.getuser()
     if show_on_one_line(name) != name:
         raise BadInput(f"--as {show_on_one_line(name)}: a name has no line breaks or control characters")
@@ -35,8 +35,6 @@ def make_operation_id(kind: str) -> str:
 
 def parse_duration_option(text: str) -> float:
     """Parse a duration such as `90s` or `30m` into seconds. A number without a unit is seconds."""
-    from quorate.inventory.fields import parse_duration_s  # loads pydantic, which `--help` does not need
-
     try:
         return parse_duration_s(float(text) if text.replace(".", "", 1).isdigit() else text)
     except ValueError as error:

@@ -5,16 +5,14 @@ A front end passes all advice through `fit_to_installation`, so no rule that adv
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
+lazy import getpass
 
 from quorate.common.actor_names import NAME_PLACEHOLDER, find_account_refusal
 from quorate.common.advice import Advice
 from quorate.diagnosis.advisor import get_command_name, list_command_words
 from quorate.runbooks.table import NODE_COMMANDS
 from worker.service.console.named_commands import add_actor
-
-if TYPE_CHECKING:
-    from quorate.inventory.models import Inventory
+lazy from quorate.inventory.models import Inventory
 
 
 def fit_to_installation(advice: Advice, inventory: Inventory, find_unit: Callable[[], str], name: str) -> Advice:
@@ -34,8 +32,6 @@ def fit_to_installation(advice: Advice, inventory: Inventory, find_unit: Callabl
 
 def add_requester(advice: Advice, name: str, approvers: tuple[str, ...]) -> Advice:
     """Keep the name that the person has given. Without one, ask for it if this account would be refused."""
-    import getpass
-
     is_shared = find_account_refusal(name or getpass.getuser(), approvers)
     if not (name or is_shared):
         return advice

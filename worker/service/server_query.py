@@ -3,18 +3,17 @@
 Temporal's client takes most of a command's start time, so this module imports it only when it connects.
 """
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING
+lazy import asyncio
 
 from quorate.common.advice import advise
 from quorate.common.errors import NoDaemon, QuorateError, StillRunning
 from worker.service.settings import gc_disabled
-
-if TYPE_CHECKING:
-    from worker.inventory_file import Settings
-    from worker.runtime.operations_client import OperationRun, OperationsClient
+lazy from worker.inventory_file import Settings
+lazy from worker.runtime import daemon_status, temporal_server
+lazy from worker.runtime.operations_client import OperationRun, OperationsClient
+lazy from worker.runtime.temporal_connection import build_silent_error
 
 ANSWER_S = 10.0  # a machine that swaps takes seconds to load the client
 LATE_S = 12.0  # callers that can do without an answer give up earlier
@@ -53,8 +52,6 @@ async def query_server[T](
 
     NoDaemon is raised without loading Temporal's client. `extra_s` is more time for a query with many requests.
     """
-    from worker.runtime import daemon_status
-
     if not settings.inventory.temporal.address and not daemon_status.is_daemon_running(settings):
         raise NoDaemon("no daemon", next=advise("up", "--detach"))
     is_connected = False
@@ -81,9 +78,7 @@ async def list_open_operations(settings: Settings) -> tuple[OperationRun, ...] |
 
 def build_late_error(settings: Settings, *, is_connected: bool) -> QuorateError:
     """Name the part that did not answer in time: the daemon, or the server whose address it has published."""
-    from worker.runtime import temporal_server
     from worker.runtime.operations_client import get_server_address
-    from worker.runtime.temporal_connection import build_silent_error
 
     if is_connected:
         return StillRunning("the daemon runs, but did not answer in time", next=advise("operations ls"))
@@ -95,8 +90,6 @@ def build_late_error(settings: Settings, *, is_connected: bool) -> QuorateError:
 
 async def check_daemon_polls(client: OperationsClient) -> None:
     """Check that a worker polls the task queue, else NoDaemon. The daemon of this machine reports that itself."""
-    from worker.runtime import daemon_status
-
     address = client.settings.inventory.temporal.address
     if address and not daemon_status.is_daemon_ready(client.settings) and not await client.list_pollers(client.names):
         raise NoDaemon(f"no daemon is connected to Temporal at {address}", next=advise("up", "--detach"))

@@ -8,19 +8,16 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from quorate.common.errors import BadInput
-
-if TYPE_CHECKING:
-    from quorate.inventory.parser import FindMistakes
-    from worker.inventory_file import Settings, UnparsedSettings
+lazy from quorate.inventory.parser import FindMistakes
+lazy from worker.inventory_file import Settings, UnparsedSettings, WatchedFiles
+lazy from worker.runtime.inventory_status import read_applied_hash
+lazy from worker.state.state_directory import enter_state_directory
 
 
 def open_settings(config: Path | None) -> Settings:
     """Load the settings for work that uses the state directory. Denied if another account owns it."""
-    from worker.state.state_directory import enter_state_directory
-
     settings = read_settings(config)
     enter_state_directory(settings.state, settings.path)
     return settings
@@ -28,9 +25,6 @@ def open_settings(config: Path | None) -> Settings:
 
 def open_settings_in_force(config: Path | None) -> UnparsedSettings | None:
     """Find the state directory without parsing, if a daemon has accepted this very file and it includes no other."""
-    from worker.inventory_file import WatchedFiles
-    from worker.runtime.inventory_status import read_applied_hash
-
     if not (settings := open_unparsed_settings(config)):
         return None
     applied = read_applied_hash(settings.state)
@@ -40,7 +34,6 @@ def open_settings_in_force(config: Path | None) -> UnparsedSettings | None:
 def open_unparsed_settings(config: Path | None) -> UnparsedSettings | None:
     """Read only `state_dir`. None unless a daemon has run there; Denied if another account owns it."""
     from worker.inventory_file import find_inventory_path, read_unparsed_settings
-    from worker.state.state_directory import enter_state_directory
 
     path = find_inventory_path(config)
     if not os.path.isfile(path) or not (settings := read_unparsed_settings(path)):  # noqa: PTH113 - it must not raise

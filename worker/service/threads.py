@@ -1,9 +1,9 @@
 """Run blocking work beside the event loop."""
 
-import asyncio
 from collections.abc import Callable
 from concurrent.futures import Future
 from threading import Thread
+lazy import asyncio
 
 
 def start_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:

@@ -5,17 +5,15 @@ import os
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pydantic import ValidationError
 
 from activities.path_checks import is_directory, path_exists
 from quorate.common.operation_ids import parse_operation_time
 from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY
-
-if TYPE_CHECKING:
-    from quorate.engine.plan import Plan
-
+lazy from quorate.engine.operation_records import get_type_adapter
+lazy from quorate.engine.plan import Plan
 
 # Read the record of one operation.
 
@@ -66,9 +64,6 @@ class OperationRecord:
 
 def read_plan(record: OperationRecord) -> Plan | None:
     """Read the plan; None if there is none that this version can read."""
-    from quorate.engine.operation_records import get_type_adapter  # these would delay a listing
-    from quorate.engine.plan import Plan
-
     try:
         return get_type_adapter(Plan).validate_python(record.plan) if record.plan else None
     except ValidationError:

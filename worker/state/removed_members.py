@@ -19,6 +19,7 @@ from quorate.runbooks.row import Outcome
 from quorate.runbooks.table import find_runbook, get_runbook
 from worker.state.operation_record import parse_turn
 from worker.state.state_files import read_state_file
+lazy from quorate.rolling.scale import KUBEADM_STEP, PROMOTE_STEP, REMOVE_STEP
 
 NOTE_FILE = "removed-members.json"
 Notes = dict[str, tuple[RemovedMember, ...]]  # by cluster
@@ -40,8 +41,6 @@ class RemovedMemberNotes:
         runbook = find_runbook(directory.name.rpartition("-")[0])
         if not runbook or not runbook.changes_members or not (record := read_ended_operation(directory)):
             return
-        from quorate.rolling.scale import KUBEADM_STEP, PROMOTE_STEP, REMOVE_STEP
-
         plan, result = record
         cluster, done_steps = plan.chosen.cluster, list_done_steps(plan, result)
         removed = {step.member for step in done_steps if step.verb == REMOVE_STEP.verb}

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 import typer
+lazy from typer import Context
+lazy from typer.core import TyperArgument, TyperOption
 
 from quorate.common.advice import NO_ADVICE, PROGRAM, Advice
 from quorate.common.errors import QuorateError, Refusal
@@ -18,13 +20,15 @@ from worker.cli.views.terminal import ViewStyle, get_columns
 from worker.service.answer import Answer, build_error_answer, convert_field
 from worker.service.operations.sandbox_advice import complete_advice
 from worker.service.settings import open_settings, read_settings
+lazy from worker.runtime.daemon_status import find_owning_unit
+lazy from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
+lazy from worker.runtime.wiring import Wiring
+lazy from worker.service.installation_advice import fit_to_installation
 
 if TYPE_CHECKING:
     from activities.engine.store_group import StoreProbe
     from quorate.inventory.stores import Store
     from worker.inventory_file import Settings
-    from worker.runtime.store_wiring import StoreWiring
-    from worker.runtime.wiring import Wiring
 
 
 STORE_READERS = re.compile(r"quorate ((plan )?restore|undelete|revert|changes) ")
@@ -92,13 +96,9 @@ class CliContext:
         return self.settings
 
     def build_store_wiring(self) -> StoreWiring:
-        from worker.runtime.store_wiring import CLI_CHAIN, StoreWiring
-
         return StoreWiring(self.open_settings(), CLI_CHAIN)
 
     def build_wiring(self, *, begins_operation: bool = False, settings: Settings | None = None) -> Wiring:
-        from worker.runtime.wiring import Wiring
-
         if begins_operation:
             return Wiring(
                 settings or self.open_settings(),
@@ -126,9 +126,6 @@ class CliContext:
                 advice, lambda: (self.settings or self.read_settings()).inventory, self.rebuild_command()
             )
         if (settings := self.settings) and self.context:
-            from worker.runtime.daemon_status import find_owning_unit
-            from worker.service.installation_advice import fit_to_installation
-
             name = self.context.params.get("actor_option") or ""
             advice = fit_to_installation(advice, settings.inventory, lambda: find_owning_unit(settings), name)
         if self.context and self.context.info_name != "init" and (store := self.context.params.get("store")):
@@ -165,9 +162,6 @@ def get_cli_context(ctx: typer.Context, output: OutputForm | None = None) -> Cli
 # Rebuild the command line that was typed, quoted so that a shell reads the same words.
 
 if TYPE_CHECKING:
-    from typer import Context
-    from typer.core import TyperArgument, TyperOption
-
     Parameter = TyperArgument | TyperOption
 
 FROM_COMMAND_LINE = "COMMANDLINE"

@@ -1,11 +1,14 @@
 """Follow an operation: show progress until it is closed or held, and its result. Ctrl-C ends only the display."""
 
-import asyncio
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
+lazy import asyncio
+
+lazy from rich.console import Console
+lazy from rich.text import Text
 
 from quorate.common.advice import Advice, advise, decode_advice
 from quorate.common.errors import Detached, Held, QuorateError, StillRunning
@@ -27,14 +30,16 @@ from worker.service.operations.open_operation import list_slow_steps
 from worker.service.operations.waiting import Waiting, follow_operation, run_operation
 from worker.service.records.results import advise_after_failure, get_result_exit_code, is_operation_result
 from worker.service.text.steps import ByteRates
+lazy from quorate.runbooks.row import RunbookResult
+lazy from worker.inventory_file import Settings
+lazy from worker.runtime.operations_client import OperationRun, OperationStatus
+lazy from worker.service.diagnosis.overview import advise_repair
+lazy from worker.service.doctor.diagnosis import diagnose_clusters
 
 if TYPE_CHECKING:
     from rich.live import Live
 
     from quorate.engine.operation import OperationProgress
-    from quorate.runbooks.row import RunbookResult
-    from worker.inventory_file import Settings
-    from worker.runtime.operations_client import OperationRun, OperationStatus
 
 
 HOUR = "1h"
@@ -125,9 +130,7 @@ class TreeDisplay:
     rates: ByteRates = field(default_factory=ByteRates)
 
     def show_status(self, status: OperationStatus) -> None:
-        from rich.console import Console
         from rich.live import Live
-        from rich.text import Text
 
         if self.live is None:
             self.live = Live(console=Console(highlight=False), auto_refresh=False)
@@ -243,9 +246,6 @@ def replace_inspection(cli: CliContext, advice: Advice) -> Advice:
     """Replace `quorate inspect CLUSTER` by the command that the diagnosis advises. Other advice stays."""
     if advice.command != advise("inspect").command or len(advice.arguments) != 1:
         return advice
-    from worker.service.diagnosis.overview import advise_repair
-    from worker.service.doctor.diagnosis import diagnose_clusters
-
     with suppress(QuorateError):
         diagnosed = advise_repair(asyncio.run(diagnose_clusters(cli.build_wiring(), advice.arguments)))
         if diagnosed and diagnosed.format_command() != cli.rebuild_command().format_command():

@@ -5,7 +5,11 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Self
+from typing import Self
+
+lazy from rich.console import Console
+lazy from rich.live import Live
+lazy from rich.text import Text
 
 from quorate.engine.operation import OperationProgress, StepRecord
 from worker.cli.common.context import CliContext
@@ -20,9 +24,6 @@ from worker.cli.views.progress import (
 from worker.cli.views.terminal import TextColours, prepare_for_terminal
 from worker.service.operations.open_operation import parse_byte_count
 from worker.service.text.steps import ByteRates, PlaceActivity
-
-if TYPE_CHECKING:
-    from rich.text import Text
 
 LONG_STEP_POLL_S, REDRAW_S = 1.0, 0.25
 RATE_WINDOW_S = 0.5  # a rate between two single chunks would jump
@@ -170,8 +171,6 @@ class TreeProgress(LocalProgress):
         self.note = note
 
     def render_tree(self) -> Text:
-        from rich.text import Text
-
         now, activity = time.time(), self.activity
         view = OperationView(
             heading=self.heading,
@@ -205,9 +204,6 @@ def open_local_progress(
         with display(heading, titles, place, shows_done_steps=shows_done_steps).watch_long_steps() as lines:
             yield lines
     else:
-        from rich.console import Console
-        from rich.live import Live
-
         progress = TreeProgress(heading, titles, place)
         with Live(console=Console(highlight=False), get_renderable=progress.render_tree):
             yield progress

@@ -4,7 +4,7 @@ import functools
 import inspect
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -25,10 +25,9 @@ from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import format_next
 from worker.service.answer import Answer
 from worker.service.inputs import Requester
-
-if TYPE_CHECKING:
-    from quorate.engine.options import RestoreOptions
-
+lazy from quorate.engine.options import RestoreOptions
+lazy from worker.service.backup.file_names import resolve_snapshot_option
+lazy from worker.service.operations.requests import choose_default_moment
 
 # `--dry-run`: every command that shows a plan can end after it, without a change and without a question.
 
@@ -266,10 +265,6 @@ class RestoreFlags:
     with_old_token: OldTokenOption = False
 
     def read_options(self, cli: CliContext, cluster: str) -> RestoreOptions:
-        from quorate.engine.options import RestoreOptions
-        from worker.service.backup.file_names import resolve_snapshot_option
-        from worker.service.operations.requests import choose_default_moment
-
         assert cli.settings, "the inventory is read before the options"
         assert cli.context
         moment = (

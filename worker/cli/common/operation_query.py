@@ -1,18 +1,15 @@
 """Find one operation, and send it a command."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+lazy import asyncio
 
 from quorate.common.advice import advise
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_warning
 from worker.cli.views.terminal import format_next
 from worker.service.json.open_operation import DecisionAnswer
-
-if TYPE_CHECKING:
-    from worker.inventory_file import Settings
-    from worker.service.operations.steering import OperationControl
+lazy from worker.inventory_file import Settings
+lazy from worker.service.operations.steering import OperationControl, control_operation
 
 
 def run_steering_command(cli: CliContext, operation: str, send: Callable[[OperationControl], Awaitable[str]]) -> int:
@@ -26,7 +23,6 @@ def run_steering_command(cli: CliContext, operation: str, send: Callable[[Operat
 
 def send_to_operation[T](settings: Settings, operation: str, send: Callable[[OperationControl], Awaitable[T]]) -> T:
     """Find the operation, and send it a command."""
-    from worker.service.operations.steering import control_operation
 
     async def find_and_send() -> T:
         async with control_operation(settings, operation, print_warning) as control:

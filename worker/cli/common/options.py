@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -10,11 +10,10 @@ from activities.path_checks import is_directory
 from quorate.common.advice import PROGRAM, Advice
 from quorate.common.errors import BadInput, QuorateError
 from worker.cli.common.output import OutputForm
-
-if TYPE_CHECKING:
-    from quorate.continuous.moment_choice import MomentChoice
-    from worker.inventory_file import Settings
-
+lazy from quorate.backup.catalogue import MANIFEST_FILE
+lazy from quorate.continuous.moment_choice import MomentChoice, parse_moment_choice
+lazy from worker.inventory_file import Settings
+lazy from worker.state.store_cache import open_store_cache
 
 # Shell completion: names from the inventory and from records on this machine. No server, store or node is asked.
 
@@ -80,9 +79,6 @@ def complete_clusters_and_snapshots(ctx: typer.Context, incomplete: str) -> list
 
 
 def list_cached_snapshots(settings: Settings, cluster: str) -> Iterator[str]:
-    from quorate.backup.catalogue import MANIFEST_FILE
-    from worker.state.store_cache import open_store_cache
-
     listing = open_store_cache(settings).recall(settings.get_store(cluster).place, cluster, SHOWN_MAX).listing
     directories = {
         each.key.removesuffix(f"/{MANIFEST_FILE}") for each in listing if each.key.endswith(f"/{MANIFEST_FILE}")
@@ -232,8 +228,6 @@ RevisionOption = Annotated[
 
 def read_moment_choice(at: str | None, revision: int | None) -> MomentChoice | None:
     """Read the two options; None if neither is given. A time without a zone is that of the terminal."""
-    from quorate.continuous.moment_choice import parse_moment_choice
-
     return parse_moment_choice(at, revision, now=time.time())
 
 

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
+lazy import shutil
 
 from worker.cli.views.terminal import TextColours, measure_text, prepare_for_terminal
 
@@ -70,8 +71,6 @@ class StatusLine:
     @property
     def columns(self) -> int:
         """The room in a row. The last column stays empty, because some terminals begin a new row after it."""
-        import shutil  # it would delay every command
-
         return max(1, shutil.get_terminal_size().columns - 1)
 
     def draw(self, *lines: str) -> None:

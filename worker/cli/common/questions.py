@@ -3,17 +3,15 @@
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from quorate.common.errors import BadInput, Detached, NotApproved
 from worker.cli.common.context import CliContext
 from worker.cli.common.output import print_warning
 from worker.cli.views.terminal import get_columns, prepare_for_terminal, wrap_text
 from worker.service.inputs import check_confirmed_name
-
-if TYPE_CHECKING:
-    from worker.inventory_file import Settings
-
+lazy from worker.inventory_file import Settings
+lazy from worker.runtime.daemon_status import is_daemon_running
+lazy from worker.runtime.temporal_server import OPEN_SERVER_RISK, needs_statement, record_statement
 
 # Let a person confirm a change with the name of the cluster.
 
@@ -54,9 +52,6 @@ def ask_question(question: str) -> str:
 
 def ask_about_other_users(settings: Settings) -> None:
     """Record a yes for all later starts. After any other answer, and without a terminal, the daemon refuses."""
-    from worker.runtime.daemon_status import is_daemon_running
-    from worker.runtime.temporal_server import OPEN_SERVER_RISK, needs_statement, record_statement
-
     can_ask = sys.stdin.isatty() and sys.stderr.isatty()
     if not can_ask or settings.inventory.temporal.address or is_daemon_running(settings):
         return

@@ -3,28 +3,24 @@
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from quorate.common.advice import Advice, advise
 from quorate.common.control_characters import show_on_one_line
 from quorate.common.quantities import format_seconds, format_size
 from worker.cli.views.terminal import ViewStyle, format_table, join_lines
-
-if TYPE_CHECKING:
-    from quorate.backup.catalogue import Manifest
-    from quorate.backup.marks import MarkState
-    from quorate.continuous.changes import Moment
-    from quorate.restore.by_hand import RestoreByHand
-    from worker.service.backup.listing import BackupList, ClusterBackups
-    from worker.service.backup.retention import PrunePreview
+lazy from quorate.backup.catalogue import Manifest, format_cluster_id
+lazy from quorate.backup.marks import MarkState
+lazy from quorate.continuous.changes import Moment
+lazy from quorate.continuous.log_moments import describe_moment
+lazy from quorate.restore.by_hand import RestoreByHand
+lazy from worker.service.backup.listing import BackupList, ClusterBackups
+lazy from worker.service.backup.retention import PrunePreview
 
 REMOVING_NOTICE = "removing the backup from the sandbox; if this is interrupted, the sandbox does it by itself"
 STRAY_REASON = "no snapshot: left by a dead attempt or an interrupted removal; can be removed"
 
 
 def render_backup_list(backup_list: BackupList) -> str:
-    from quorate.backup.catalogue import format_cluster_id  # `quorate backup` loads this module, and no catalogue
-
     now, untrusted_ids = datetime.now(UTC), backup_list.untrusted_ids
     lacking_stores = backup_list.lacking_stores
     heading = ["SNAPSHOT", "AGE", "REVISION", "SIZE", "STORED", "ETCD", "CLUSTER ID", "OUTCOME", "PROVED"]
@@ -91,8 +87,6 @@ def format_proof(manifest: Manifest, marks: MarkState, now: datetime) -> str:
 def render_sound_snapshot(manifest: Manifest, moment: Moment | None = None) -> str:
     size = format_size(manifest.size_bytes)
     if moment:
-        from quorate.continuous.log_moments import describe_moment
-
         return (
             f"The moment is {describe_moment(moment)}.\n"
             f"Its snapshot is made from {manifest.id} and the change log.\n"

@@ -2,17 +2,16 @@
 
 import math
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from quorate.common.advice import advise
 from quorate.common.control_characters import show_on_one_line
 from quorate.common.quantities import format_seconds
 from worker.cli.views.terminal import TextColours, ViewStyle, format_next, format_table
-
-if TYPE_CHECKING:
-    from quorate.drill.coverage import DrillCoverage
-    from quorate.drill.runbook import DrillRequest
-    from quorate.drill.scenario import Scenario, Stage
+lazy from quorate.drill.coverage import DrillCoverage
+lazy from quorate.drill.own_checks import OwnChecks
+lazy from quorate.drill.runbook import DrillRequest
+lazy from quorate.drill.scenario import Scenario, Stage
+lazy from quorate.engine.gates import COMPARE_MEMBERS, LIST_KEYS, describe_purposes
 
 FAULT_SENTENCES = {
     "stop": "The drill stops etcd on {at}.",
@@ -26,8 +25,6 @@ ROLE_NAMES = {"leader": "the leader", "follower": "a follower", "majority": "a m
 
 
 def render_drill_plan(request: DrillRequest, paint: TextColours) -> str:
-    from quorate.drill.own_checks import OwnChecks
-
     cluster, scenario, own = request.cluster, request.scenario, OwnChecks(request.scenario, request.settings)
     lines = [f"{scenario.title}.", f"expected: {scenario.hypothesis}", "", "stages:"]
     for number, stage in enumerate(scenario.stages, 1):
@@ -48,8 +45,6 @@ def describe_allowed_gap(name: str, gap_s: float) -> str:
 
 
 def describe_drill_scans(scenario: Scenario) -> tuple[str, ...]:
-    from quorate.engine.gates import COMPARE_MEMBERS, LIST_KEYS, describe_purposes
-
     runs = [stage.abilities for stage in scenario.stages]
     compares = "same-data" in scenario.steady or any(each.rebuilds_members for each in runs)
     purposes = [LIST_KEYS] if any(each.restores_cluster for each in runs) else []

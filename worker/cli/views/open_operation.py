@@ -1,7 +1,6 @@
 """Show what an open operation waits for: an approval, a person's choice, or the next attempt of a step."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from quorate.common.actor_names import NOT_VERIFIED
 from quorate.common.advice import AdviceFormat
@@ -20,10 +19,9 @@ from worker.service.operations.open_operation import (
     needs_passkey,
 )
 from worker.service.text.steps import describe_slow_step, get_step_title
-
-if TYPE_CHECKING:
-    from quorate.engine.operation import AwaitedApproval
-    from worker.runtime.operations_client import OperationStatus
+lazy from quorate.engine.approval import describe_requester, format_expiry
+lazy from quorate.engine.operation import AwaitedApproval
+lazy from worker.runtime.operations_client import OperationStatus
 
 
 def format_waiting(status: OperationStatus, format_advice: AdviceFormat, console_url: str = "") -> Iterator[str]:
@@ -63,8 +61,6 @@ def format_approval(
     awaiting: AwaitedApproval, operation: str, format_advice: AdviceFormat, console_url: str = ""
 ) -> str:
     """Show who has approved, who may, the deadline, the reason, and how to approve."""
-    from quorate.engine.approval import describe_requester, format_expiry  # it would delay the start of an operation
-
     approvers = ", ".join(awaiting.approved_by) or "none"
     candidates = ", ".join(awaiting.remaining_approvers) or (
         "no other person" if awaiting.approvers else "any other person"

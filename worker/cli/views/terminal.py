@@ -7,6 +7,7 @@ import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate
+lazy import shutil
 
 lazy from rich.cells import cell_len
 
@@ -26,8 +27,6 @@ CLEAR_SCREEN = f"{OWN_ESCAPE}[H{OWN_ESCAPE}[2J"
 
 def get_columns() -> int:
     """Return the width of the terminal; 0 if there is none, so that nothing is wrapped."""
-    import shutil
-
     return shutil.get_terminal_size().columns if sys.stdout.isatty() else 0
 
 

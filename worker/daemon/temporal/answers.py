@@ -25,6 +25,7 @@ from worker.runtime.wiring import Wiring
 from worker.service.doctor.run import CHECKS_ADAPTER, digest_cluster_settings
 from worker.service.operations.requests import approve_shown_plan
 from worker.service.threads import start_detached, start_thread
+lazy from worker.service.doctor.run import check_cluster
 
 # Make the plan that a command shows, with the connections that the steps of its operation will use.
 
@@ -119,8 +120,6 @@ class RehearsalActivity:
 
     def rehearse(self, query: RehearsalQuery) -> str:
         """Use new connections, because an open one does not show that a login still works."""
-        from worker.service.doctor.run import check_cluster
-
         self.inventory.reload("request")
         settings, name = self.inventory.settings, query.cluster
         if name not in settings.inventory.clusters or digest_cluster_settings(settings, name) != query.digest:

@@ -15,6 +15,9 @@ from quorate.backup.store_listing import StoreGap, merge_distrust, merge_indexes
 from worker.inventory_file import Settings
 from worker.service.settings import gc_disabled
 from worker.state.store_cache import open_backup_index
+lazy from activities.engine.store_group import ask_stores
+lazy from quorate.backup.signatures import find_signature_problem
+lazy from worker.state.store_gaps import read_store_gaps
 
 if TYPE_CHECKING:
     from worker.runtime.store_wiring import StoreWiring
@@ -120,9 +123,6 @@ class BackupReader:
         policy = self.settings.get_cluster(cluster).backup
         if not policy.copies:
             return self._read_store(cluster, self.store, limit)
-        from activities.engine.store_group import ask_stores
-        from worker.state.store_gaps import read_store_gaps
-
         gaps = read_store_gaps(self.settings, cluster)
         if self.store:
             own_gaps = tuple(each for each in gaps if each.store == self.store)
@@ -159,8 +159,6 @@ class BackupReader:
         )
 
     def _explain_distrust(self, manifest: Manifest, trust: tuple[str, ...]) -> str:
-        from quorate.backup.signatures import find_signature_problem
-
         return find_signature_problem(manifest, trust, self.wiring.signatures)
 
 

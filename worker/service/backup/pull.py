@@ -34,6 +34,8 @@ from worker.service.backup.lookup import (
 from worker.service.inputs import make_operation_id
 from worker.service.records.record_lookup import record_outcome
 from worker.service.shared_answers import MomentAnswer, build_moment_answer
+lazy from activities.continuous.moment_search import warn_of_leased_keys
+lazy from worker.service.diagnosis.cluster_health import survey_cluster
 
 # Fetch the snapshot or the bundle of a backup, verify it, and write it into a new file.
 
@@ -123,9 +125,6 @@ def plan_steps_by_hand(wiring: Wiring, manifest: Manifest, file: Path) -> Restor
     cluster = wiring.settings.get_cluster(manifest.cluster)
     if cluster.has_nodes:
         return None
-    from activities.continuous.moment_search import warn_of_leased_keys
-    from worker.service.diagnosis.cluster_health import survey_cluster  # other clusters need no survey
-
     seen, token = (
         survey_cluster(wiring, manifest.cluster, cluster),
         f"restore-{format_compact_time(datetime.now(UTC))}",

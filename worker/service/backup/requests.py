@@ -6,18 +6,16 @@ so that `quorate backup` loads no runbook before the daemon has the request.
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from quorate.backup.request import BackupRequest, build_backup_request
 from quorate.common.errors import Detached, Failed, OtherInventory, QuorateError, StillRunning
 from worker.inventory_file import Settings
 from worker.service.inputs import make_operation_id
-
-if TYPE_CHECKING:
-    from quorate.backup_runbooks.verify import VerifyRequest
-    from quorate.continuous.moment_choice import MomentChoice
-    from quorate.drill.prove import ProveRequest
-    from worker.runtime.wiring import Wiring
+lazy from quorate.backup_runbooks.verify import VerifyRequest, build_verify_request
+lazy from quorate.continuous.moment_choice import MomentChoice
+lazy from quorate.drill.prove import ProveRequest, build_prove_request
+lazy from worker.runtime.wiring import Wiring
+lazy from worker.service.backup.lookup import find_snapshot_at
 
 
 def prepare_backup(
@@ -45,8 +43,6 @@ def prepare_verification(
     settings: Settings, cluster: str, actor: str, *, store: str = "", include_recent: bool = False, accepted: str = ""
 ) -> VerifyRequest:
     """Prepare the verification of a cluster's backups: those that are due, or all with `include_recent`."""
-    from quorate.backup_runbooks.verify import build_verify_request
-
     store_settings = settings.get_store(cluster, store)
     request = build_verify_request(
         settings.inventory, cluster, make_operation_id("verify"), actor, store=store_settings
@@ -68,9 +64,6 @@ def prepare_proof(
 
     `CLUSTER/latest` and a moment are resolved here, so that the operation concerns one fixed snapshot.
     """
-    from quorate.drill.prove import build_prove_request
-    from worker.service.backup.lookup import find_snapshot_at
-
     settings, (cluster, slash, _) = wiring.settings, snapshot.partition("/")
     store_settings = settings.get_store(cluster, store)
     request = build_prove_request(

@@ -7,7 +7,6 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from activities.durable_files import make_private_directory
 from quorate.common.advice import Advice, advise, decode_advice
@@ -23,10 +22,9 @@ from worker.runtime.daemon_status import (
     is_standby,
     read_first_backups,
 )
-
-if TYPE_CHECKING:
-    from worker.runtime.wiring import Wiring
-
+lazy from activities.cluster.queries import ask_all
+lazy from worker.runtime.wiring import Wiring
+lazy from worker.service.backup.lookup import find_discount_reasons
 
 START_S = 60.0
 FIRST_BACKUP_S = 60.0
@@ -157,9 +155,6 @@ def find_missing_backups(
     names = [name for name, cluster in clusters.items() if cluster.backup.schedule]
     if not names or len(names) > CLUSTERS_MAX:
         return {each.cluster: describe_missing_backup(each.cluster) for each in first_backups if not each.snapshot}
-    from activities.cluster.queries import ask_all  # these load the adapters
-    from worker.service.backup.lookup import find_discount_reasons
-
     wiring = build_wiring()
 
     def has_backup(name: str) -> bool:

@@ -12,10 +12,10 @@ from quorate.drill.coverage import DrillCoverage
 from worker.runtime.operation_status import OperationStatus
 from worker.service.diagnosis.cluster_summary import STATES, ClusterSummary, group_by_state
 from worker.service.operations.open_operation import get_awaited_answer
+lazy from quorate.inventory.models import Cluster
+lazy from quorate.monitoring.metrics import RunOutcome
 
 if TYPE_CHECKING:  # `quorate` reads a fleet without loading an adapter
-    from quorate.inventory.models import Cluster
-    from quorate.monitoring.metrics import RunOutcome
     from worker.service.diagnosis.cluster_health import ClusterHealth
     from worker.service.records.operation_history import FinishedOperation
     from worker.service.schedules.schedule_status import SchedulesById
@@ -75,8 +75,6 @@ def parse_choice(text: str, subject: str, choices: tuple[str, ...]) -> str:
 
 
 def parse_environment(text: str) -> str:
-    from quorate.inventory.models import Cluster
-
     return parse_choice(text, "environment", get_args(Cluster.model_fields["environment"].annotation))
 
 

@@ -23,6 +23,7 @@ from worker.service.diagnosis.overview import (
     find_machine_findings,
 )
 from worker.service.settings import open_unparsed_settings
+lazy from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress
 
 FLEET_FILE = "fleet.json"  # relative to the state directory
 STALE_S = 30.0
@@ -44,8 +45,6 @@ class FleetFile(BaseModel, defer_build=True):
 @cache
 def get_status_adapter() -> TypeAdapter[OperationStatus]:
     """Load the types that a status names. That takes long, and mostly only backups run, which need no status."""
-    from quorate.engine.operation import AwaitedApproval, Hold, OperationProgress
-
     adapter = TypeAdapter(OperationStatus)
     adapter.rebuild(_types_namespace={each.__name__: each for each in (AwaitedApproval, Hold, OperationProgress)})
     return adapter

@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+
+lazy from temporalio.service import RPCError
 
 from quorate.common.errors import NoDaemon, QuorateError
 from quorate.diagnosis.advisor import RUNNING_DAEMON
@@ -38,10 +39,13 @@ from worker.service.diagnosis.overview import (
 )
 from worker.service.server_query import check_daemon_polls, ignore, query_server
 from worker.service.threads import start_thread
-
-if TYPE_CHECKING:  # without a daemon, Temporal's client is never loaded
-    from worker.runtime.operations_client import OperationsClient
-
+lazy from worker.runtime.operations_client import OperationsClient
+lazy from worker.service.schedules.schedule_status import (
+    find_schedule_findings,
+    list_schedule_ids,
+    read_schedule_status,
+)
+lazy from worker.service.schedules.wanted_schedules import list_wanted_schedules
 
 SCHEDULE_S = 0.2  # more time for the server, for the schedules of each cluster
 FRESH_SURVEYS_AT_ONCE = FEW_CLUSTERS  # each takes about 14 threads for three members
@@ -138,15 +142,6 @@ async def read_schedule_findings(
     """Return findings by cluster; none if these clusters have no schedule, or if the server does not answer."""
     if not any(map(has_schedule, map(operations.settings.get_cluster, names))):
         return {}
-    from temporalio.service import RPCError  # these load Temporal's client
-
-    from worker.service.schedules.schedule_status import (
-        find_schedule_findings,
-        list_schedule_ids,
-        read_schedule_status,
-    )
-    from worker.service.schedules.wanted_schedules import list_wanted_schedules
-
     wanted, selected = list_wanted_schedules(operations.settings), set(names)
     try:
         all_ids = {*wanted, *await list_schedule_ids(operations.client, operations.names)}

@@ -5,6 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
+
 from activities.adapters.local.credential_files import read_kubeconfig
 from quorate.common.advice import NO_ADVICE, Advice, advise
 from quorate.common.errors import QuorateError, Refusal, Unreachable
@@ -99,8 +102,6 @@ def check_kubeconfig(wiring: Wiring, subject: str, reference: str) -> DoctorChec
 
 def check_certificate_expiry(subject: str, reference: str, pem: bytes, *, is_embedded: bool = False) -> DoctorCheck:
     """Check the last day of a certificate. `openssl` cannot show one that is embedded in a kubeconfig."""
-    from cryptography import x509
-
     try:
         certificate = x509.load_pem_x509_certificate(pem)
     except ValueError:
@@ -127,8 +128,6 @@ def check_certificate_expiry(subject: str, reference: str, pem: bytes, *, is_emb
 
 def check_ssh_certificate(wiring: Wiring, subject: str, reference: str) -> DoctorCheck:
     """Fail only if the SSH certificate has expired: these are often issued for one day."""
-    from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
-
     try:
         certificate = load_ssh_public_identity(wiring.secrets.resolve(reference).strip())
     except QuorateError as error:

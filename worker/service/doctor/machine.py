@@ -15,6 +15,8 @@ from worker.service.doctor.check import DoctorCheck, build_failure, build_warnin
 from worker.service.server_query import query_server_or_none
 from worker.state import state_directory
 from worker.state.state_directory import is_open_to_others
+lazy from worker.runtime.operations_client import get_server_address, get_silent_runtime
+lazy from worker.runtime.temporal_connection import connect_temporal, read_retention_s
 
 
 async def check_own_machine(settings: Settings) -> list[DoctorCheck]:
@@ -54,8 +56,6 @@ async def describe_running_daemon(settings: Settings) -> str:
     message = f"the daemon runs (pid {daemon_status.read_daemon_record(settings).get('pid')})"
     if settings.inventory.temporal.address:  # an external server has a line of its own
         return message
-    from worker.runtime.operations_client import get_server_address  # loads Temporal's client
-
     address = get_server_address(settings)
     await describe_temporal(settings, address)
     return f"{message}, and Temporal at {address} answers"
@@ -137,9 +137,6 @@ def check_state_directory(settings: Settings) -> DoctorCheck:
 
 async def describe_temporal(settings: Settings, address: str) -> str:
     """Connect to the server with our certificate, in our namespace, and describe it."""
-    from worker.runtime.operations_client import get_silent_runtime  # both load Temporal's client
-    from worker.runtime.temporal_connection import connect_temporal, read_retention_s
-
     retention_s = await read_retention_s(settings, await connect_temporal(settings, address, get_silent_runtime()))
     return (
         f"the server answers; its namespace {settings.inventory.temporal.namespace} keeps finished "

@@ -45,6 +45,7 @@ from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warnin
 from worker.service.server_query import query_server_or_none
 from worker.service.threads import start_thread
 from worker.state.daemon_notes import read_follower_states
+lazy from worker.service.schedules.schedule_status import describe_schedule
 
 SCHEDULE_LINE = "schedule: on"
 RETENTION_LINE = "retention: {keep_within: 2d, daily: 14, weekly: 8}"
@@ -88,8 +89,6 @@ async def check_pause(settings: Settings, name: str, schedule_check: DoctorCheck
     """Turn a good check into a warning if the schedule is paused. Other checks report a server that is silent."""
     if schedule_check.is_warning or not (settings.inventory.temporal.address or is_daemon_running(settings)):
         return schedule_check
-    from worker.service.schedules.schedule_status import describe_schedule  # loads Temporal's client
-
     description = await query_server_or_none(
         settings, lambda server: describe_schedule(server.client, read_ownership(settings).names.schedule(name))
     )

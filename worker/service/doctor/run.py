@@ -46,6 +46,7 @@ from worker.service.doctor.store import NO_LOCK, check_sas_end, check_store
 from worker.service.exit_codes import FINDINGS, UNREACHABLE
 from worker.service.schedules.wanted_schedules import find_drill_mistakes
 from worker.service.threads import start_thread
+lazy from worker.service.operations.daemon_query import fetch_daemon_rehearsal
 
 # A failed check of a node has said what these gates would say again.
 GATES_BY_CHECK = {
@@ -263,8 +264,6 @@ class DaemonRehearsals:
         """Return the daemon's checks; None if the command has to do them itself."""
         if not (self.settings.inventory.temporal.address or is_daemon_running(self.settings)):
             return None
-        from worker.service.operations.daemon_query import fetch_daemon_rehearsal  # loads Temporal's client
-
         query = RehearsalQuery(name, digest_cluster_settings(self.settings, name), self.timeout_s)
         async with self.slots:
             is_silent = set(self.answers.values()) == {None}

@@ -1,16 +1,14 @@
 """The answers about an open operation: what it waits for, its steps, and the commands that steer it."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from quorate.common.advice import Advice
 from quorate.common.times import format_iso_time
 from worker.service.answer import ABSENT, Answer, to_json_value
 from worker.service.operations.open_operation import advise_approval, find_running_step, get_awaited_answer
-
-if TYPE_CHECKING:
-    from quorate.engine.operation import AwaitedApproval
-    from worker.runtime.operations_client import OperationStatus
+lazy from quorate.engine.approval import format_expiry
+lazy from quorate.engine.operation import AwaitedApproval
+lazy from worker.runtime.operations_client import OperationStatus
 
 
 class ApprovalAnswer(Answer, heading="An approval"):
@@ -33,8 +31,6 @@ class ApprovalAnswer(Answer, heading="An approval"):
 
 
 def build_approval_answer(awaiting: AwaitedApproval, operation: str) -> ApprovalAnswer:
-    from quorate.engine.approval import format_expiry  # it would delay the start of an operation
-
     return ApprovalAnswer.build_from(
         awaiting,
         until=format_expiry(awaiting.until),

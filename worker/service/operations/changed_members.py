@@ -1,19 +1,24 @@
 """Edit the inventory on this machine after an operation has changed the members."""
 
-import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING, cast
+from typing import cast
+lazy import asyncio
 
 from quorate.common.errors import QuorateError
 from quorate.runbooks.row import RunbookResult
 from quorate.runbooks.table import get_result_runbook, list_runbook_names
 from worker.service.settings import read_settings
 from worker.service.threads import start_thread
-
-if TYPE_CHECKING:
-    from quorate.engine.operation import OperationResult
-    from quorate.engine.plan import Plan
-    from worker.inventory_file import Settings
+lazy from activities.adapters.local.credential_files import LocalCredentialFiles
+lazy from quorate.engine.operation import OperationResult
+lazy from quorate.engine.plan import Plan
+lazy from quorate.inventory.writer import remove_members
+lazy from quorate.rolling.scale import REMOVE_STEP
+lazy from worker.inventory_file import Settings, parse_edited_inventory
+lazy from worker.runtime.store_wiring import CLI_CHAIN
+lazy from worker.runtime.wiring import Wiring
+lazy from worker.service.records.record_lookup import find_record
+lazy from worker.state.operation_record import read_plan
 
 
 async def complete_member_change(
@@ -39,12 +44,6 @@ async def complete_member_change(
 
 def find_recorded_plan(settings: Settings, result: OperationResult) -> Plan | None:
     """Return the plan of the operation; None if no record has it, or if it may no longer be true."""
-    # `watch` imports this module, and only the end of a member change needs the adapters.
-    from worker.runtime.store_wiring import CLI_CHAIN
-    from worker.runtime.wiring import Wiring
-    from worker.service.records.record_lookup import find_record
-    from worker.state.operation_record import read_plan
-
     try:
         plan = read_plan(find_record(Wiring(settings, chain=CLI_CHAIN), result.operation))
     except QuorateError:
@@ -64,12 +63,6 @@ def is_outdated(result: OperationResult, settings: Settings, cluster: str) -> bo
 
 def delete_removed_members(plan: Plan, settings: Settings) -> tuple[str, ...]:
     """Take removed members out of the inventory, since a restore would bring them back. Return what to report."""
-    # As above, only the end of a member change needs these.
-    from activities.adapters.local.credential_files import LocalCredentialFiles
-    from quorate.inventory.writer import remove_members
-    from quorate.rolling.scale import REMOVE_STEP
-    from worker.inventory_file import parse_edited_inventory
-
     cluster, files = plan.chosen.cluster, LocalCredentialFiles()
     removed_members = {step.member for step in plan.chosen.steps if step.verb == REMOVE_STEP.verb}
     names = [each.name for each in settings.get_cluster(cluster).members if each.name in removed_members]

@@ -4,7 +4,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from quorate.common.advice import advise
 from quorate.common.errors import BadInput
@@ -14,9 +13,9 @@ from worker.inventory_file import Settings
 from worker.scenarios import find_scenario, list_shipped_scenarios, read_scenario, require_own_name
 from worker.service.inputs import check_confirmed_name, make_operation_id
 from worker.service.records.operation_history import read_drill_coverage
-
-if TYPE_CHECKING:
-    from quorate.drill.runbook import DrillRequest
+lazy from quorate.drill.authorization import build_drill_request
+lazy from quorate.drill.runbook import DrillRequest
+lazy from worker.runtime.operations_client import get_version
 
 
 def prepare_drill(
@@ -34,10 +33,6 @@ def prepare_drill(
     `in_production` allows faults on a production cluster, and `confirm` approves every restore of the drill. Each
     repeats the name of the cluster.
     """
-    # These load the engine and Temporal, which the lists do not need.
-    from quorate.drill.authorization import build_drill_request
-    from worker.runtime.operations_client import get_version
-
     drills = settings.get_cluster(cluster).drills
     check_confirmed_name(cluster, confirm)
     request = build_drill_request(

@@ -23,9 +23,11 @@ from worker.service.operations.waiting import Waiting, run_operation
 from worker.service.server_query import list_open_operations
 from worker.service.settings import gc_disabled
 from worker.service.threads import start_thread
+lazy from activities.planning import TidySurvey
+lazy from quorate.restore.adopt import find_adoption_point
+lazy from worker.runtime.operations_client import build_no_daemon_error
 
 if TYPE_CHECKING:
-    from activities.planning import TidySurvey
     from worker.runtime.wiring import Wiring
 
 
@@ -108,8 +110,6 @@ def survey_kept_data(wiring: Wiring, request: OperationRequest[TidyOptions]) -> 
 
 def find_adoptable_operation(wiring: Wiring, cluster: str) -> AdoptedOperation:
     """Read from the nodes which operation has claimed them, and where it has stopped."""
-    from quorate.restore.adopt import find_adoption_point  # other operations load only their own runbook
-
     return find_adoption_point(wiring.claim_scan.found(cluster, wiring.settings.get_cluster(cluster)), cluster)
 
 
@@ -133,6 +133,4 @@ async def has_free_daemon(settings: Settings, cluster: str, *, kinds: tuple[str,
 def check_daemon_runs(settings: Settings, *, has_daemon: bool) -> None:
     """Raise NoDaemon if `has_free_daemon` has found none."""
     if not has_daemon:
-        from worker.runtime.operations_client import build_no_daemon_error  # it loads Temporal's library
-
         raise build_no_daemon_error(settings)

@@ -39,6 +39,7 @@ from quorate.node.supervision.supervised_processes import (
 from quorate.runbooks.table import get_runbook
 from worker.inventory_file import Settings
 from worker.service.inputs import Requester, check_break_glass, check_gates, get_actor, make_operation_id
+lazy from quorate.restore.site.gates import SITE_GATE_IDS
 
 HOST_NAME = re.compile(r"([a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*")
 
@@ -82,8 +83,6 @@ def list_gate_ids(runbook: str, cluster: str, options: Options) -> tuple[str, ..
     """List the gates that `--override-gate` knows. A restore onto new machines has some of its own."""
     gate_ids = load_procedure(get_runbook(runbook)).gates
     if isinstance(options, RestoreOptions) and options.get_other_cluster(cluster):
-        from quorate.restore.site.gates import SITE_GATE_IDS  # other commands load only their own runbook
-
         return tuple(dict.fromkeys((*gate_ids, *SITE_GATE_IDS)))
     return gate_ids
 

@@ -6,14 +6,14 @@ A front end passes all advice through `complete_advice`, so no rule that advises
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from quorate.common.advice import Advice, advise
 from quorate.common.errors import BadInput
 from quorate.diagnosis.advisor import find_restored_cluster
-
-if TYPE_CHECKING:
-    from quorate.inventory.models import Inventory
+lazy from quorate.drill.authorization import list_missing_sandbox
+lazy from quorate.drill.prove import build_reading_request
+lazy from quorate.inventory.models import Inventory
+lazy from worker.scenarios import find_scenario
 
 ON_MEMBER = "--on-member"
 REHEARSAL_GATE = "no-rehearsal"
@@ -82,17 +82,12 @@ def has_spare_member(inventory: Inventory, target: str) -> bool:
 
 
 def can_read_objects(inventory: Inventory, cluster: str) -> bool:
-    from quorate.drill.prove import build_reading_request
-
     with suppress(BadInput):
         return bool(build_reading_request(inventory, cluster, "", ""))
     return False
 
 
 def is_drill_without_sandbox(inventory: Inventory, cluster: str, scenario: str) -> bool:
-    from quorate.drill.authorization import list_missing_sandbox
-    from worker.scenarios import find_scenario
-
     with suppress(BadInput):
         settings = inventory.cluster(cluster)
         return bool(list_missing_sandbox(find_scenario(scenario, settings.drills), settings))

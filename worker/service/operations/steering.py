@@ -16,10 +16,11 @@ from quorate.engine.plan import HoldChoice
 from quorate.runbooks.table import get_abilities
 from worker.service.server_query import ignore, open_operations
 from worker.state.recorded_facts import RegressionRecords
+lazy from quorate.runbooks.row import RunbookResult
+lazy from worker.inventory_file import Settings
+lazy from worker.state.recorded_nodes import RecordedNodes
 
 if TYPE_CHECKING:
-    from quorate.runbooks.row import RunbookResult
-    from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient
 
 
@@ -97,8 +98,6 @@ async def control_operation(
 
 def accept_regressions(settings: Settings, operation: str) -> list[str]:
     """End the findings about what the operation has made worse or left on former nodes, and describe them."""
-    from worker.state.recorded_nodes import RecordedNodes  # it loads the diagnosis
-
     records = RegressionRecords(settings.operations, settings.state)
     nodes = RecordedNodes(settings.operations, settings.state)
     open_records = () if "/" in operation else records.list_open_of_operation(operation)

@@ -1,11 +1,11 @@
 """Start an operation or find one, and wait until it is closed or held. Its progress goes to callbacks."""
 
-import asyncio
 import json
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
+lazy import asyncio
 
 from quorate.common.errors import Busy, Held, StillRunning
 from quorate.runbooks.table import get_abilities
@@ -17,10 +17,11 @@ from worker.service.operations.open_operation import (
     name_held_step,
 )
 from worker.service.server_query import ignore, open_operations
+lazy from quorate.engine.approval import describe_consequence
+lazy from quorate.runbooks.row import RunbookResult
+lazy from worker.inventory_file import Settings
 
 if TYPE_CHECKING:
-    from quorate.runbooks.row import RunbookResult
-    from worker.inventory_file import Settings
     from worker.runtime.operations_client import OperationRun, OperationsClient, OperationStatus
 
 
@@ -108,8 +109,6 @@ def read_expected_times(settings: Settings, operation: str) -> dict[str, float]:
 
 
 def build_held_error(status: OperationStatus) -> Held:
-    from quorate.engine.approval import describe_consequence  # it would delay the start of an operation
-
     assert status.hold is not None
     choices = (f"{choice}: {describe_consequence(choice, status.hold)}" for choice in status.hold.choices)
     details = "\n".join((status.hold.reason, *status.hold.where, *status.hold.notes, *choices))

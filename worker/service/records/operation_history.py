@@ -27,6 +27,7 @@ from quorate.runbooks.row import DrillVerdict, Outcome
 from quorate.runbooks.table import get_abilities
 from worker.state.daemon_notes import RunCounts, add_removed_counts
 from worker.state.operation_record import OperationRecord, RecordNames, parse_start_time, read_operation_cluster
+lazy from quorate.report.objectives import build_compared_operation
 
 PROVEN_VERDICTS = (DrillVerdict.PASSED, DrillVerdict.FINDINGS)  # verdicts of drills whose recovery time counts
 TIMES_ADAPTER = TypeAdapter(tuple[ProbeResult | None, RecoveryTimes])
@@ -155,8 +156,6 @@ def read_recovery_s(record: OperationRecord, runs: Sequence[RunOutcome]) -> floa
     """Return the recovery time as the report has it. That of a restore comes from its audit trail."""
     if not any(get_abilities(run.kind).restores_cluster for run in runs):
         return runs[0].rto_s if runs else None
-    from quorate.report.objectives import build_compared_operation  # few records need the code of reports
-
     try:
         return build_compared_operation(record.operation, record.outcome or {}, record.chains).rto_s
     except QuorateError:

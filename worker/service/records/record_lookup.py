@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from activities.path_checks import is_directory
 from quorate.common.advice import advise
@@ -19,11 +19,10 @@ from worker.runtime.own_outcome import seal_outcome
 from worker.service.answer import Answer
 from worker.state.damaged_files import is_cut, repair_file
 from worker.state.operation_record import OperationRecord, read_plan
-
-if TYPE_CHECKING:
-    from worker.inventory_file import Settings
-    from worker.runtime.store_wiring import StoreWiring
-    from worker.runtime.wiring import Wiring
+lazy from quorate.monitoring.record_retention import is_routine_before
+lazy from worker.inventory_file import Settings
+lazy from worker.runtime.store_wiring import StoreWiring
+lazy from worker.runtime.wiring import Wiring
 
 LATEST_OPERATION = "latest"
 
@@ -63,8 +62,6 @@ def compute_plan_digest(record: OperationRecord) -> str | None:
 
 def explain_expiry(settings: Settings, operation: str) -> str:
     """Return a remark if the retention would have removed the record of this operation."""
-    from quorate.monitoring.record_retention import is_routine_before  # it would delay a listing
-
     records = settings.inventory.records
     if not records or not is_routine_before(operation, time.time() - records.keep_routine):
         return ""

@@ -21,6 +21,7 @@ from worker.runtime.wiring import Wiring, build_signatures
 from worker.service.records.record_lookup import LATEST_OPERATION, describe_damage, find_record
 from worker.service.records.report_input import collect_report_input, list_trend_rows
 from worker.state.daemon_notes import read_removed_counts
+lazy from worker.runtime.operations_client import get_version
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +38,6 @@ def build_sealed_report(
     wiring: Wiring, operation: str, form: str, actor: str, *, peers: Collection[str] = (), back_path: str = ""
 ) -> tuple[Report, str]:
     """Return the report of an operation, and its sealed text. The default is the last operation that ended."""
-    from worker.runtime.operations_client import get_version  # loads Temporal's client
-
     record = find_record(wiring, operation or LATEST_OPERATION)
     if damage := describe_damage(record):
         raise Corrupt(f"{damage}; no report was made", next=advise("audit show", record.operation))

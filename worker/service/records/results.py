@@ -1,14 +1,19 @@
 """The result of an operation: its exit code, the command to run after a failure, and how to read it from a record."""
 
-from typing import TYPE_CHECKING, Any, TypeGuard
+from typing import Any, TypeGuard
+
+lazy from pydantic import TypeAdapter, ValidationError
 
 from quorate.common.advice import Advice, advise, decode_advice
 from quorate.common.errors import BadInput, Failed, NotApproved, QuorateError, list_error_kinds
 from quorate.runbooks.table import get_exit_code, get_operation_abilities, get_operation_kind
-
-if TYPE_CHECKING:
-    from quorate.engine.operation import OperationResult
-    from quorate.runbooks.row import RunbookResult
+lazy from quorate.backup_runbooks.backup import BackupResult
+lazy from quorate.backup_runbooks.prune import PruneResult
+lazy from quorate.backup_runbooks.verify import VerifyResult
+lazy from quorate.drill.prove import ProveResult
+lazy from quorate.drill.runbook import DrillResult
+lazy from quorate.engine.operation import OperationResult
+lazy from quorate.runbooks.row import RunbookResult
 
 # Each of these fields is in the result of one kind of workflow; `steps` is in those of all that change nodes.
 RESULT_FIELDS = frozenset(
@@ -52,16 +57,6 @@ def is_done_by_command(outcome: dict[str, Any]) -> bool:
 
 def read_recorded_result(outcome: dict[str, Any]) -> Any:
     """Rebuild the recorded result; its fields tell its kind. A recorded error is raised again."""
-    # Commands import this module before they start an operation, and these imports would delay the start.
-    from pydantic import TypeAdapter, ValidationError
-
-    from quorate.backup_runbooks.backup import BackupResult
-    from quorate.backup_runbooks.prune import PruneResult
-    from quorate.backup_runbooks.verify import VerifyResult
-    from quorate.drill.prove import ProveResult
-    from quorate.drill.runbook import DrillResult
-    from quorate.engine.operation import OperationResult
-
     operation = outcome.get("operation")
     if is_done_by_command(outcome):
         raise BadInput(f"{operation} has already ended", next=advise("audit show", str(operation)))

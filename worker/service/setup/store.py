@@ -33,6 +33,7 @@ from worker.runtime.store_wiring import load_azure_stores
 from worker.service.doctor.store import rehearse_store
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import expand_path
+lazy from activities.adapters.stores.environment import read_aws_defaults
 
 # The settings of a new store in Azure, from the flags of `quorate init` and the variables of the program `az`.
 
@@ -257,8 +258,6 @@ def build_azure_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenS
 
 def build_s3_settings(flags: StoreFlags) -> Store:
     """Build settings that name endpoint, region and authority themselves, wherever these were found."""
-    from activities.adapters.stores.environment import read_aws_defaults
-
     defaults = read_aws_defaults(os.environ)
     endpoint = flags.endpoint or defaults.endpoint
     values = {
@@ -272,8 +271,6 @@ def build_s3_settings(flags: StoreFlags) -> Store:
 
 def explain_expiring_credentials() -> str:
     """Say that the credentials of this command will expire; "" if nothing shows that."""
-    from activities.adapters.stores.environment import read_aws_defaults
-
     setting = read_aws_defaults(os.environ).expiring_setting
     return setting and (
         f"Your S3 credentials are temporary, because {setting} is set. Backups fail when they expire. Give the "

@@ -1,6 +1,7 @@
 """The remedy of a finding in words."""
 
 from quorate.diagnosis.finding import Remedy
+lazy from quorate.diagnosis.remedy_guards import get_least_wait_s
 
 
 def describe_remedy(remedy: Remedy) -> str:
@@ -12,8 +13,6 @@ def describe_remedy(remedy: Remedy) -> str:
 def describe_remedy_start(remedy: Remedy) -> str:
     """Say when the daemon starts a remedy by itself, and what keeps it from doing so."""
     if remedy.earliest_at is None:
-        from quorate.diagnosis.remedy_guards import get_least_wait_s  # it would delay the overview of a large fleet
-
         minutes = get_least_wait_s(remedy.fault) / 60
         return f"the daemon starts it after it has seen the fault for {minutes:.0f} minutes, at the earliest"
     obstacles = f"; it waits because of {remedy.waits_for}" if remedy.waits_for else ""

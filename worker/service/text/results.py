@@ -4,7 +4,7 @@ Commands import this module before they start an operation, so what only one kin
 """
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from quorate.common.advice import advise
 from quorate.common.operation_ids import is_member_data
@@ -12,16 +12,19 @@ from quorate.common.quantities import format_seconds, format_size, round_outward
 from quorate.common.released_strings import APPROVED, mark_decision, parse_decisions
 from quorate.runbooks.table import get_operation_kind
 from worker.service.records.results import is_restore
-
-if TYPE_CHECKING:
-    from quorate.backup_runbooks.backup import BackupResult
-    from quorate.backup_runbooks.prune import PruneResult
-    from quorate.backup_runbooks.verify import VerifyResult
-    from quorate.drill.prove import ProveResult
-    from quorate.drill.runbook import DrillResult
-    from quorate.engine.operation import OperationResult
-    from quorate.engine.undeletion import UndeletedObjects
-    from quorate.runbooks.row import RunbookResult
+lazy from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID
+lazy from quorate.backup_runbooks.backup import BackupResult
+lazy from quorate.backup_runbooks.prune import PruneResult
+lazy from quorate.backup_runbooks.verify import VerifyResult
+lazy from quorate.continuous.log_moments import describe_moment
+lazy from quorate.drill.outage import measure_drill_outage
+lazy from quorate.drill.prove import ProveResult
+lazy from quorate.drill.runbook import DrillResult
+lazy from quorate.drill.sandbox.etcd_server import describe_proof_facts
+lazy from quorate.engine.operation import OperationResult
+lazy from quorate.engine.undeletion import UndeletedObjects, name_claim_data
+lazy from quorate.etcd.key_differences import describe_changed_kinds, is_routine, summarize_routine_changes
+lazy from quorate.runbooks.row import DrillVerdict, RunbookResult
 
 Fact = tuple[str, str]  # without a label, the text belongs to the fact before it
 KINDS_SHOWN = 2
@@ -64,8 +67,6 @@ def summarize_operation(result: OperationResult) -> Iterator[Fact]:
 
 def summarize_differences(result: OperationResult) -> Iterator[Fact]:
     """Count what a restore has removed, brought back and reverted, without routine records such as events."""
-    from quorate.etcd.key_differences import describe_changed_kinds, is_routine
-
     if result.undiffered and result.loss:  # without a loss, that row says that the change is unknown
         yield "changed", "unknown, because the former keys could not be compared"
     elif differences := [each for each in result.differences or () if not is_routine(each)]:
@@ -93,8 +94,6 @@ def count_written(result: OperationResult) -> Iterator[Fact]:
 
 
 def list_reserved_volumes(objects: UndeletedObjects) -> Iterator[Fact]:
-    from quorate.engine.undeletion import name_claim_data
-
     lost = {each.subject for each in objects.lost}
     bound = (each for each in objects.bound if name_claim_data(each.claim) not in lost)
     yield from (("volume", f"{each.volume} is reserved for {each.claim}") for each in bound)
@@ -111,8 +110,6 @@ def list_operation_figures(result: OperationResult) -> Iterator[Fact]:
     if result.undeleted:
         yield from list_reserved_volumes(result.undeleted)
     if result.moment:
-        from quorate.continuous.log_moments import describe_moment
-
         yield "moment", describe_moment(result.moment)
     if result.served_revision is not None:
         yield "revision", f"{result.revision} restored; the cluster continues from {result.served_revision}"
@@ -136,8 +133,6 @@ def list_differences(result: OperationResult, subject_width: int = 0) -> Iterato
 
     The names of the kinds are aligned, up to `subject_width`.
     """
-    from quorate.etcd.key_differences import describe_changed_kinds, summarize_routine_changes
-
     if result.undiffered:
         yield "differences", f"unknown: {result.undiffered}"
     elif result.differences is not None:
@@ -173,8 +168,6 @@ def describe_degraded_backup(result: OperationResult) -> Iterator[Fact]:
 
 
 def describe_previous_id(result: OperationResult) -> str:
-    from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID
-
     if result.previous_cluster_id in {"", UNKNOWN_CLUSTER_ID}:
         return "the id before the restore is unknown"
     if result.previous_id_from_snapshot:
@@ -223,8 +216,6 @@ def list_verify_facts(result: VerifyResult) -> Iterator[Fact]:
 
 
 def list_proof_facts(result: ProveResult) -> Iterator[Fact]:
-    from quorate.drill.sandbox.etcd_server import describe_proof_facts
-
     if not result.snapshot:
         return
     yield "restored", f"{format_size(result.restored_bytes)} in the sandbox"
@@ -236,9 +227,6 @@ def list_proof_facts(result: ProveResult) -> Iterator[Fact]:
 
 def list_drill_objectives(result: DrillResult) -> Iterator[Fact]:
     """Compare the result with the objectives. A drill that failed, or was stopped, proves none."""
-    from quorate.drill.outage import measure_drill_outage
-    from quorate.runbooks.row import DrillVerdict
-
     if result.outcome not in {DrillVerdict.PASSED, DrillVerdict.FINDINGS}:
         yield "RTO, RPO", "not counted: the drill did not prove what it was meant to prove"
         return
