@@ -1,4 +1,4 @@
-"""Find and load the inventory file."""
+"""Find and load the inventory file and the files that it includes, and tell whether they have changed."""
 
 import fnmatch
 import hashlib

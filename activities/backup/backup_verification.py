@@ -1,4 +1,4 @@
-"""Verify backups in the store: fetch, compare, and store a mark with the result."""
+"""Verify the backups in a store and mark them with the result, and prove the change log between them."""
 
 import hashlib
 import json

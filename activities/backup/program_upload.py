@@ -169,8 +169,7 @@ def report_chunks(chunks: Iterable[bytes], verb: str, tick: Heartbeat) -> Iterat
 # Keep a restore tool in the store. It comes from a node, or from this machine.
 #
 # A later backup completes an object that lacks its description. To remove it instead, a backup would need the right
-# to
-# delete, which it does not need otherwise.
+# to delete, which it does not need otherwise.
 
 
 def write_tool_manifests(store: ObjectStore, tool: ToolManifest, signed_copy: bytes, tick: Heartbeat) -> None:

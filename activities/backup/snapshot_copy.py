@@ -1,4 +1,4 @@
-"""Copy a published snapshot to the other stores of its policy, and verify each copy.
+"""Copy a published snapshot to the other stores of its policy, at once or later, and verify each copy.
 
 A copy has the same keys, bytes and manifest, so all code that reads a store can read a copy. Marks are not copied,
 because each store is verified separately.

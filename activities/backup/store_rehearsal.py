@@ -105,7 +105,7 @@ class SampleStore(StoreWrapper):
         return key.replace(f"/{SAMPLE_FOLDER}{self.run}/", "/", 1).removesuffix(SAMPLE_SUFFIX)
 
 
-# Run the code of a backup, the change log, a listing, a fetch, a lock and a prune on a sample in a store.
+# The rehearsal itself.
 
 LARGE_BYTES = 5 << 20  # with its pages, a little more than one part of an upload to S3
 LISTING_S, POLL_S = 15.0, 0.5

@@ -14,7 +14,7 @@ from quorate.common.errors import QuorateError
 from quorate.common.link import SURVEY_ROUND_TRIPS, Link
 from quorate.remote.command import Node
 
-# Tell a link that drops from a node that is off: during a drop, no node answers at all.
+# During a drop of the link, no node answers at all. That tells it from a node that is off.
 
 TRIES_MAX = 3
 LOGIN_ROUND_TRIPS = 7

@@ -44,8 +44,7 @@ def add_image_problems(
 # Complete a survey with the certificates that only the effective settings of a member reveal.
 #
 # The survey's script finds absolute paths in what it can read without interpreting it. A relative path, a start
-# script
-# or the mounts of a pod take a second call.
+# script or the mounts of a pod take a second call.
 
 
 def add_unread_certificates(hosts: RemoteNodes, node: Node, settings: Cluster, seen: NodeState) -> NodeState:

@@ -24,7 +24,7 @@ from quorate.ports import (
 )
 from quorate.remote.command import Command, Node
 
-# Ask members, nodes or API servers: all at the same time, or one after another until one answers.
+# Ask several targets.
 # An error becomes a NoAnswer, so that a silent one hides no other answer.
 
 WRITE_ATTEMPTS = 5

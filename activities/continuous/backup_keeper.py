@@ -97,7 +97,7 @@ def find_newest_first(log: ChangeLog, chain_id: str, *, first: int, last: int) -
     return path[-1].first if path and path[-1].last >= last else 0
 
 
-# Keep a chain restorable: ask for a full backup whenever it needs one.
+# Decide when the chain needs a full backup, and ask for it.
 
 CHECK_S = 300.0  # between two listings of the newest segments
 NEEDED_LOOK_S = 60.0

@@ -22,10 +22,8 @@ from quorate.continuous.watch import HeadReadings, WriteBuffer
 # Bring the sealed segments of one cluster to the store, in their order and through the spool if necessary.
 #
 # A store that hangs must not stop the watch, because etcd's history ends after a few minutes. Segments go to the
-# spool
-# only if the store is slow or unavailable, so a full state disk does not stop the log while the store works. A
-# segment
-# that is sent again keeps its name and its bytes, so a lost answer of the store does no harm.
+# spool only if the store is slow or unavailable, so a full state disk does not stop the log while the store works. A
+# segment that is sent again keeps its name and its bytes, so a lost answer of the store does no harm.
 
 MEMORY_BYTES_MAX = 16 << 20
 SLOW_S = 2.0  # after this long without an answer of the store, segments go to the spool
@@ -183,7 +181,7 @@ class Outbox:
         await self.changed.wait()
 
 
-# Record the revisions of one chain: give them times and leases, and seal them into segments.
+# Give the revisions their times and leases, and seal them into segments.
 
 BUSY_STORE_POLL_S = 0.05
 

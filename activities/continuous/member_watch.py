@@ -112,7 +112,7 @@ def read_snapshot(member: WatchedMember, is_left: Event) -> Iterator[bytes]:
         yield chunk
 
 
-# One connection of a follower: check that the member continues the chain, then record its writes.
+# The watch of one member.
 
 BUSY_READ_S, IDLE_READ_S = 1.0, 2.0
 QUIET_S = 0.8  # after this long without a word of the member, a reading tests whether it is still there

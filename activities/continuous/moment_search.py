@@ -1,4 +1,4 @@
-"""Read what a plan needs from the change log: the survey of one moment, and the newest moment."""
+"""Read what a plan needs from the change log: one moment, the newest moment, and the changed keys with a lease."""
 
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence

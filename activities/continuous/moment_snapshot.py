@@ -1,4 +1,4 @@
-"""Read a backup, or a moment of the change log, as an ordinary snapshot."""
+"""Read a backup or a moment of the change log as an ordinary snapshot, and prove the log between two backups."""
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

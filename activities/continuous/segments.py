@@ -84,8 +84,7 @@ def decode_body(header: SegmentHeader, compressed: bytes) -> Iterator[tuple[Tran
 # Fetch segments ahead of their reader, in batches and within a limit of memory.
 #
 # Threads only fetch. The reader's own thread checks and decrypts a whole batch, and then decodes it. All that needs
-# the
-# interpreter, so it takes longer if threads do it side by side.
+# the interpreter, so it takes longer if threads do it side by side.
 
 READERS = 16  # the S3 adapter has a connection for each
 BATCH_SEGMENTS = 32

@@ -88,7 +88,7 @@ class AttemptTimes:
             return entry.spent_s
 
 
-# Convert errors to Temporal's, with everything that a person needs to know. No other module does that.
+# Convert errors to Temporal's, with everything that a person needs to know. Only this interceptor does that.
 
 ATTEMPTS_MAX = 3  # for an error that is not Unreachable
 

@@ -1,4 +1,4 @@
-"""The services that activities share: nodes, members, stores, keys and time."""
+"""The services that activities share, and the callback with which work in a command reports its steps."""
 
 import time
 from collections.abc import Callable, Iterable, Mapping

@@ -170,8 +170,7 @@ def open_object(store: ObjectStore, key: str) -> Iterator[bytes]:
 # Give up a silent store as soon as another store of the same cluster answers.
 #
 # The library of a store waits for minutes. A call that makes no progress is therefore accompanied by a probe, which
-# is
-# a listing of an empty folder. A store that answers the probe is only slow, and keeps its time.
+# is a listing of an empty folder. A store that answers the probe is only slow, and keeps its time.
 
 IDLE_S = 0.5  # without progress, before a call is accompanied by a probe
 SILENT_S = 2.0  # for the answer to a probe

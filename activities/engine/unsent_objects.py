@@ -23,7 +23,7 @@ from quorate.common.errors import AlreadyThere, Corrupt, Failed, QuorateError
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, StoredObject
 
-# Keep in the state directory what a store does not take, and send it later. So a restore only needs to read.
+# Objects that a store has not taken wait here, so a restore only needs to read from its store.
 
 UNSENT_FOLDER = "unsent"
 REFUSALS_MAX = 5  # in one round

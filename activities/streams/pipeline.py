@@ -15,7 +15,7 @@ from quorate.common.advice import advise
 from quorate.common.converge import Clock, Heartbeat
 from quorate.common.errors import Corrupt
 
-# Threads for byte pipelines: two tasks at once, a limit on the rate, and prefetching.
+# The threads and the pace of a pipeline.
 
 StreamFilter = Callable[[Iterator[bytes]], Iterator[bytes]]
 

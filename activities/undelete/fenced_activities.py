@@ -1,4 +1,4 @@
-"""The steps of an exact undelete behind an admission fence."""
+"""The steps of an exact undelete behind an admission fence, and the restart of the controller manager."""
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -157,7 +157,7 @@ def find_leading_nodes(client: KubeObjectClient, nodes: ControlNodes) -> tuple[l
     )
 
 
-# The steps of an exact undelete behind an admission fence.
+# The steps, and the connections of one attempt.
 
 RENEWAL_S = 30.0
 

@@ -72,7 +72,7 @@ class StateFolds:
         self.files.close()
 
 
-# Read the records that a cluster had at a revision: from etcd's own history, or else from a backup and the log.
+# Choose between etcd's history and a folded state, and read the records.
 
 Records = dict[bytes, StoredRecord]
 SYSTEM_NAMESPACE_SUFFIX = b"/namespaces/kube-system"  # every API server has this key below its prefix

@@ -1,4 +1,4 @@
-"""Choose which of the three ways plans an undelete."""
+"""Choose which of the three ways plans an undelete, and plan the exact one."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,4 +1,4 @@
-"""The checks that every request passes, with or without a login, and the headers of every answer."""
+"""The checks and limits that every request passes, with or without a login, and the headers of every answer."""
 
 import asyncio
 import math

@@ -158,7 +158,7 @@ def describe_node_activities(records: Sequence[StepRecord], activities: Sequence
     return {step.host: (step.state == "running" and texts.get(step.host)) or step.state for step in records}
 
 
-# The content of an operation's page.
+# The whole page, of which the steps are one part.
 
 # The page has places of its own for these facts of a plan's summary.
 LOSS_LABELS = ("loses", "warning", "exists, but differs", "cannot come back")

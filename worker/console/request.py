@@ -1,4 +1,4 @@
-"""The input of a handler: a request that has passed the guards, and the daemon's services."""
+"""The input of a handler: a request that has passed the guards, its session, and the daemon's services."""
 
 import base64
 import hashlib

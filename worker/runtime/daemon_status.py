@@ -1,4 +1,4 @@
-"""Read the state of the daemon of a state directory: its lock and its status file.
+"""Read the state of the daemon of a state directory: its lock, its status file and its systemd unit.
 
 This module is separate from the daemon, so that commands need not load the daemon's libraries.
 """

@@ -13,7 +13,7 @@ from quorate.common.operation_ids import format_operation_id
 from quorate.common.released_strings import RETIRED_GATE_IDS, mentions_proof
 lazy from quorate.inventory.fields import parse_duration_s
 
-# What every request needs: the name of the requester, an id for the operation, and durations that were typed.
+# The name of the requester, the id of the operation, and durations.
 
 
 def get_actor(option: str) -> str:

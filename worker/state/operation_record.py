@@ -15,8 +15,6 @@ from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY
 lazy from quorate.engine.operation_records import get_type_adapter
 lazy from quorate.engine.plan import Plan
 
-# Read the record of one operation.
-
 
 @dataclass(frozen=True, slots=True)
 class OperationRecord:

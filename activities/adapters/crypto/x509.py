@@ -25,7 +25,7 @@ from quorate.node.facts.certificates import (
 )
 from quorate.node.tls.leaf_renewal import RSA_BITS_MIN
 
-# Read certificates with cryptography.
+# Read certificates.
 
 UNREADABLE_ERRORS = (ValueError, TypeError, x509.InvalidVersion, UnsupportedAlgorithm)
 EXTENSION_ERRORS = (

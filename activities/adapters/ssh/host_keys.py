@@ -1,4 +1,4 @@
-"""Verify a machine's host key, or its certificate, against the pinned keys and authorities (paramiko).
+"""Verify a machine's host key against the pinned keys and authorities, and check SSH certificates (paramiko).
 
 The advice for a changed key has a placeholder in place of the new fingerprint. Otherwise a person could pin an
 attacker's key by copy and paste.

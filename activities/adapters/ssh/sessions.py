@@ -166,8 +166,7 @@ def forward_connection(
 # Detect that a machine behind a jump host or a proxy command is gone (paramiko).
 #
 # Our TCP connection ends at the jump host, which would wait for a quarter of an hour. So a waiting command sends sshd
-# a
-# request. Without an answer it tests whether the machine accepts a new connection: a busy machine does, one without
+# a request. Without an answer it tests whether the machine accepts a new connection: a busy machine does, one without
 # power does not.
 
 SILENT_S = 4.0  # silence after which sshd is asked

@@ -74,7 +74,7 @@ class BundleOpener:
         return reasons
 
 
-# Survey the new machines, the backup of the lost cluster, and the addresses of its old machines.
+# The survey for the plan.
 
 THIS_MACHINE = "this machine"
 

@@ -49,7 +49,7 @@ def end_dry_run(cli: CliContext, answer: Answer, plan: Answer | dict[str, Any], 
     return 0
 
 
-# The options of commands that change nodes, and the decorators that give them to a command.
+# The other options, and the decorators.
 
 Command = Callable[..., int]
 BREAK_GLASS_PARAMETERS = ("break_glass", "incident")

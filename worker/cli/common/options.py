@@ -1,4 +1,4 @@
-"""The options and arguments that several commands share."""
+"""The options and arguments that several commands share, and their completion in a shell."""
 
 import time
 from collections.abc import Iterable, Iterator
@@ -100,7 +100,7 @@ def load_settings_or_none(ctx: typer.Context) -> Settings | None:
         return None
 
 
-# The options and arguments that several commands share.
+# The common options and arguments, and their checks.
 
 OutputOption = Annotated[
     OutputForm,

@@ -1,4 +1,4 @@
-"""Render the checks of `quorate doctor` for people."""
+"""Render the checks of `quorate doctor`: as text for people, and as JUnit XML for CI servers."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence

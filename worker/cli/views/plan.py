@@ -1,4 +1,4 @@
-"""The screen of a plan, for whoever confirms or approves it. What decides comes last, before the question."""
+"""The screen of a plan, short or with all details. What decides comes last, before the question."""
 
 import time
 from collections.abc import Iterator

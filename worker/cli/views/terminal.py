@@ -17,8 +17,8 @@ from quorate.common.control_characters import show_invisible, show_on_one_line
 # Prepare text for a terminal: Quorate's own colours and lines pass, but no control character of anybody else.
 #
 # Names of keys, reasons and the output of nodes end up in the same strings as our colours. So our own escape
-# sequences
-# begin with `OWN_ESCAPE`, which others cannot know, and become real ones only after all else was made visible.
+# sequences begin with `OWN_ESCAPE`, which others cannot know, and become real ones only after all else was made
+# visible.
 
 OWN_ESCAPE = f"\ue000{os.urandom(8).hex()}"
 OWN_COLOUR = re.compile(rf"{OWN_ESCAPE}\[[0-9;]*m")

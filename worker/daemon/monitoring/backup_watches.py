@@ -35,8 +35,7 @@ from worker.service.backup.requests import prepare_verification
 # Record it when a cluster without a change log is behind its newest backup.
 #
 # By the next scheduled backup, the cluster may have passed the old revision. An extra backup records the setback in
-# the
-# store, and a note in the state directory does so if that backup fails.
+# the store, and a note in the state directory does so if that backup fails.
 
 
 @dataclass(slots=True)

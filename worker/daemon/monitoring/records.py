@@ -152,8 +152,7 @@ def summarize_cluster(name: str, runs: list[RunOutcome], removed: RunCounts, inv
 # Remove old records of routine runs from the state directory and the stores, if `records.keep_routine` is set.
 #
 # This is no operation, because an operation would leave records of its own. The id of a record decides, so the
-# records
-# that a lost machine has left in a store are removed too.
+# records that a lost machine has left in a store are removed too.
 
 RECORDS_AT_ONCE = 2000  # after this many, the setting is read again
 log = structlog.get_logger("quorate.daemon")

@@ -65,7 +65,7 @@ from workflows.admission import AdmissionInterceptor, PlanQueryWorkflow, Rehears
 from workflows.runbook_workflows import WORKFLOW_BY_RUNBOOK
 from workflows.scheduled_runs import ScheduledBackup, ScheduledDrill, ScheduledMaintenance
 
-# The workflows of the daemon, and the activities of runbook queue.
+# The workflows and the activities that the workers register.
 
 WORKFLOWS = (
     *WORKFLOW_BY_RUNBOOK.values(),

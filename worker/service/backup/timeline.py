@@ -1,4 +1,4 @@
-"""Read what a store has of a cluster over time: its backups, its change log, and the bursts in that log."""
+"""Read the backups, the change log and the bursts of a cluster over time, and advise the way back to a time."""
 
 import time
 import zlib

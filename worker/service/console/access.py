@@ -1,4 +1,4 @@
-"""Who may use the console, and the links that log a person in."""
+"""Who may use the console, and the links and passkeys that log a person in."""
 
 import hmac
 import secrets

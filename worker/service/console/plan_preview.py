@@ -154,7 +154,7 @@ def read_revert_query(command: PlanCommand) -> RevertQuery:
     return RevertQuery(namespace, prefix, command.list_values(NAME_ARGUMENT), read_moment(command))
 
 
-# Make the plan of a command only to show it.
+# Call the planner of the command.
 
 OVERRIDE_ROUNDS = 2  # an override can change the plan, so that a further gate refuses
 

@@ -1,4 +1,4 @@
-"""The overview of all clusters: their health, what runs on them, and what keeps the daemon from taking backups."""
+"""The overview of all clusters: their health, what runs on them, what prevents backups, and the next command."""
 
 import time
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""Checks of certificates, kubeconfigs and API servers."""
+"""Checks of certificates, kubeconfigs and API servers, and of the version of etcd that kubeadm pins."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

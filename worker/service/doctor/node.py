@@ -1,4 +1,4 @@
-"""Checks of a node and its member, from one survey."""
+"""Checks of a node, its member and its packages, and of the link to its cluster."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime

@@ -1,4 +1,4 @@
-"""Steer an operation: resolve its hold, cancel it, or accept what it has made worse."""
+"""Steer an operation: approve it, resolve its hold, cancel it, or accept what it has made worse."""
 
 import asyncio
 import time

@@ -1,4 +1,4 @@
-"""The schedules that the inventory wants, and Temporal's form of each."""
+"""The schedules that the inventory wants, Temporal's form of each, and the requests of scheduled drills."""
 
 import hashlib
 import math

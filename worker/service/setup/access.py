@@ -176,7 +176,7 @@ def read_user_pins(path: str, name: str) -> PinnedKeys:
         return PinnedKeys()
 
 
-# Open the way to each node for `quorate init`: choose its route, pin the host keys on it, and choose the SSH key.
+# Choose the route and the SSH key of each node.
 
 LOCK_DIR = "/var/lib/quorate"
 

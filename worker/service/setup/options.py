@@ -1,4 +1,4 @@
-"""Settle the options of `quorate init` before any node is asked: the files, the store, the name and the keys."""
+"""Settle the options of `quorate init`: the files, the store, the name, the keys and the webhook."""
 
 import re
 from collections.abc import Callable, Mapping

@@ -70,7 +70,7 @@ def describe_sas_end(sas: str) -> str:
     return f"The SAS ends at {format_utc_minute(end)}. Write a new one into its file before that, or backups fail."
 
 
-# The store of `quorate init`: find its settings and credentials, try it, and read the backups that it has.
+# The work for every kind of store.
 
 KEY_VARIABLES = {"access_key": "AWS_ACCESS_KEY_ID", "secret_key": "AWS_SECRET_ACCESS_KEY"}
 CREDENTIAL_VARIABLES = (

@@ -1,4 +1,4 @@
-"""The steps of an operation in words: their titles and states, and what each node does."""
+"""The steps of an operation in words: their titles, states and phases, and what each node does."""
 
 import math
 import time

@@ -1,4 +1,4 @@
-"""Plan an undelete from the best state that the search finds."""
+"""Find the best state from which an undelete can take its objects, and plan the undelete."""
 
 import math
 import time
