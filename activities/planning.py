@@ -13,7 +13,7 @@ from activities.cluster.bundle_reader import open_bundle
 from activities.cluster.certificate_survey import CertificateSurveyor
 from activities.cluster.fresh_plans import FreshPlans
 from activities.cluster.node_details import read_servers
-from activities.cluster.queries import PARALLEL, try_asking
+from activities.cluster.queries import PARALLEL, read_node_text, try_asking
 from activities.engine.registration import define_activity
 from activities.restore.survey import RestoreSurveyor
 from activities.rolling.survey import Planner, add_api_machines, read_hashes
@@ -44,7 +44,7 @@ from quorate.node.leftovers import (
 from quorate.node.supervision.supervised_processes import FreezeNote
 from quorate.node.tls.leaf_files import list_replaced_files
 from quorate.ports import RemoteNodes, SecretResolver
-from quorate.remote.command import Command, Node, build_node
+from quorate.remote.command import Node, build_node
 from quorate.remote.sudo_log import require_sudo_consent
 from quorate.restore import lay, replace_member, tidy
 from quorate.restore.distributions import UNTRIED_GATE, add_untried_gate
@@ -197,14 +197,11 @@ class PlanActivities:
         return {member: each.result() for member, each in asked.items()}
 
     def _list_leftovers(self, node: Node, lives: tuple[str, ...], pairs: tuple[str, ...]) -> tuple[Leftover, ...]:
-        found = parse_leftovers(node.name, self._read(node, build_leftover_listing(lives)), lives)
+        found = parse_leftovers(node.name, read_node_text(self.hosts, node, build_leftover_listing(lives)), lives)
         if not pairs:
             return found
         files = build_kept_pair_listing(pairs)
-        return (*found, *parse_kept_pairs(node.name, self._read(node, files)))
-
-    def _read(self, node: Node, command: Command) -> str:
-        return b"".join(self.hosts.read(node, command)).decode(errors="replace")
+        return (*found, *parse_kept_pairs(node.name, read_node_text(self.hosts, node, files)))
 
     def _plan_from_survey(self, runbook: Runbook, request: OperationRequest) -> Plan:
         seen = self.surveyor.survey(request.cluster, request.settings, request.store)

@@ -12,7 +12,7 @@ import urllib3
 
 from activities.adapters.proxy_errors import describe_proxy
 from activities.adapters.tls import build_tls_context
-from quorate.common.errors import BadInput, Denied, QuorateError, Unreachable
+from quorate.common.errors import BadInput, Denied, Unreachable
 from quorate.common.input_files import describe_excess, join_chunks
 
 # Send the requests of webhooks and checks (urllib3). A URL may be a secret, so no error and no log line has one.
@@ -70,11 +70,8 @@ class HttpWebhooks:
         with suppress(Unreachable, urllib3.exceptions.HTTPError, OSError):  # only the status counts
             read_body(answer, ANSWER_BYTES_MAX, what)
         if answer.status >= 300:
-            raise get_status_error(answer.status)(f"{what}: it answered {answer.status}{through}")
-
-
-def get_status_error(status: int) -> type[QuorateError]:
-    return Denied if status < 500 and status not in RETRY_STATUSES else Unreachable
+            kind = Denied if answer.status < 500 and answer.status not in RETRY_STATUSES else Unreachable
+            raise kind(f"{what}: it answered {answer.status}{through}")
 
 
 def request_status(

@@ -4,7 +4,6 @@ import json
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from pathlib import Path
 
 from activities.continuous.change_log import ChangeLog
@@ -91,7 +90,7 @@ class PruneActivities:
         """Return the decision for every snapshot, stray directories, and keys that only have hidden versions."""
         index = self.services.read_backup_index(store, request.store, request.cluster)
         hidden = self._list_hidden_keys(store, request.cluster)
-        now = datetime.fromtimestamp(self.services.clock.time(), UTC)
+        now = self.services.read_utc_time()
         doubted = self.services.find_untrusted(index.manifests, request.cluster, request.trust)
         around = RetentionContext(
             doubted=doubted,
@@ -185,7 +184,7 @@ class PruneActivities:
 
     def _try_marking(self, store: ObjectStore, directory: str, ticket: Ticket) -> str:
         """Return the key of the new mark; "" if the store does not take it."""
-        at = datetime.fromtimestamp(self.services.clock.time(), UTC)
+        at = self.services.read_utc_time()
         mark = Mark(directory, MarkKind.PRUNED, at, ticket.actor, ticket.operation)
         try:
             write_mark(store, mark, self.services.load_key())

@@ -3,10 +3,10 @@
 import hashlib
 import json
 import shutil
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -67,8 +67,8 @@ class VerifyActivities:
         request = step.task.request
         store = self.services.stores.at(request.store, step.ticket)
         index = self.services.read_backup_index(store, request.store, request.cluster)
-        doubted = self._find_untrusted(index.manifests, request)
-        return find_due_verifications(index, request.verify_within_s, doubted, self._read_clock())
+        doubted = self.services.find_untrusted(index.manifests, request.cluster, request.trust)
+        return find_due_verifications(index, request.verify_within_s, doubted, self.services.read_utc_time())
 
     @define_step("snapshots.verify", has_receipt=False)
     def verify(self, step: StepContext[VerifyStepInput]) -> VerifyResult:
@@ -86,7 +86,7 @@ class VerifyActivities:
                 continue  # removed by retention meanwhile
             step.tick(f"verifying {id_}")
             try:
-                is_due = is_snapshot_due(index, manifest, request.verify_within_s, self._read_clock())
+                is_due = is_snapshot_due(index, manifest, request.verify_within_s, self.services.read_utc_time())
                 check = self.verify_backup if is_due else self._verify_bundle
                 if defect := check(store, manifest, index.standing(manifest), request.identities, step.ticket):
                     bundles[id_] = defect
@@ -98,7 +98,8 @@ class VerifyActivities:
                 unread[id_] = str(error)
         if task.due.snapshots:  # they have new marks
             index = self.services.read_backup_index(store, request.store, request.cluster)
-        good = get_newest_counting_id(index, self._find_untrusted(index.manifests, request))
+        doubted = self.services.find_untrusted(index.manifests, request.cluster, request.trust)
+        good = get_newest_counting_id(index, doubted)
         if good in manifests and index.standing(manifests[good]).archived:
             unread[good] = "the store has moved it to an archive"
         proofs = self._prove_log(step) if request.proves_log else LogProofs()
@@ -157,15 +158,9 @@ class VerifyActivities:
         accept = advise("snapshots verify", request.cluster, *store * (len(stores) > 1), "--accept", "why")
         return add_damage(result, damage, self.read_accepted(request.cluster) or {}, request.store, accept)
 
-    def _find_untrusted(self, manifests: tuple[Manifest, ...], request: VerifyRequest) -> Mapping[str, str]:
-        return self.services.find_untrusted(manifests, request.cluster, request.trust)
-
     def _mark(self, store: ObjectStore, manifest: Manifest, kind: MarkKind, ticket: Ticket, reason: str = "") -> None:
-        mark = Mark(manifest.directory, kind, self._read_clock(), ticket.actor, ticket.operation, reason)
+        mark = Mark(manifest.directory, kind, self.services.read_utc_time(), ticket.actor, ticket.operation, reason)
         write_mark(store, date_after_overruled(store, mark), self.services.load_key())
-
-    def _read_clock(self) -> datetime:
-        return datetime.fromtimestamp(self.services.clock.time(), UTC)
 
 
 def find_failed_proof(store: ObjectStore, manifest: Manifest, at: datetime) -> str:

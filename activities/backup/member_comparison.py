@@ -141,6 +141,7 @@ class MemberComparison:
         previous = self._earlier_backups[-1] if self._earlier_backups else None
         if previous is None or list_started_voters(previous.members) != list_started_voters(self.source.members):
             return ()
+        # A stored manifest has a difference only as a sentence among its findings.
         return tuple(each for each in previous.findings if DIFFERS_TEXT in each)
 
     @cached_property

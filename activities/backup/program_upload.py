@@ -16,7 +16,7 @@ from activities.engine.deadlines import ignore_progress, start_deadline
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext
 from activities.streams.codecs import compress_zstd, decompress_zstd
-from activities.streams.pipeline import StreamChecksum, drain_stream, run_both, verify_sha256
+from activities.streams.pipeline import StreamChecksum, drain_stream, report_chunks, run_both, verify_sha256
 from quorate.backup.catalogue import Manifest, read_small_object
 from quorate.backup.programs import (
     RECORD_SUFFIX,
@@ -156,14 +156,6 @@ class ProgramUpload:
 
     def _read_program(self) -> Iterator[bytes]:
         return report_chunks(self.read(), "read", self.tick)
-
-
-def report_chunks(chunks: Iterable[bytes], verb: str, tick: Heartbeat) -> Iterator[bytes]:
-    size_bytes = 0
-    for chunk in chunks:
-        size_bytes += len(chunk)
-        tick(f"{size_bytes} bytes {verb}")
-        yield chunk
 
 
 # Keep a restore tool in the store. It comes from a node, or from this machine.

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from activities.cluster.queries import ask_all, try_asking
+from activities.cluster.queries import ask_all, read_node_text, try_asking
 from quorate.cluster.state import ClusterState
 from quorate.common.errors import BadInput, NoAnswer, QuorateError, Unreachable
 from quorate.engine.operation import OperationRequest
@@ -152,7 +152,7 @@ class NodeCertificateReader:
         return replace(found, users=users, other_etcds=tuple(self._describe_etcd(each, files) for each in etcds))
 
     def _run(self, command: Command) -> str:
-        return b"".join(self.hosts.read(self.node, command)).decode(errors="replace")
+        return read_node_text(self.hosts, self.node, command)
 
     def _find_etcdctl_pair(self, unit: UnitState) -> tuple[LeafPlace, ...]:
         return parse_etcdctl_pair(unit, self._run(build_etcdctl_query(unit.pid))) if unit.pid else ()

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from activities.cluster.queries import PARALLEL, try_asking
+from activities.cluster.queries import PARALLEL, read_node_text, try_asking
 from quorate.common.errors import CommandFailed, Unreachable
 from quorate.engine.approved_plan import format_skip_file
 from quorate.inventory.models import Cluster
@@ -73,18 +73,14 @@ class ClaimScan:
         """Return the last operation that released the node; "" if it is unknown."""
         home = f"{node.lock_dir}/{node.cluster}"
         try:
-            last = parse_claim(
-                b"".join(self.hosts.read(node, Command(("sh", "-c", READ_NEWEST_RELEASED, home)))).decode(
-                    errors="replace"
-                )
-            )
+            last = parse_claim(read_node_text(self.hosts, node, Command(("sh", "-c", READ_NEWEST_RELEASED, home))))
         except CommandFailed, Unreachable:
             return ""
         return last.operation if last else ""
 
     def _text(self, node: Node, path: str) -> str:
         try:
-            return b"".join(self.hosts.read(node, Command(("cat", path)))).decode(errors="replace")
+            return read_node_text(self.hosts, node, Command(("cat", path)))
         except CommandFailed:
             return ""  # the file does not exist
 

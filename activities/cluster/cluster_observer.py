@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from activities.cluster.fresh_plans import FreshPlans
 from activities.cluster.node_details import add_unread_certificates
-from activities.cluster.queries import ForwardedApis, ask_all
+from activities.cluster.queries import ForwardedApis, ask_all, read_node_text
 from activities.engine.deadlines import start_deadline
 from activities.engine.registration import define_activity
 from activities.links import MeasuredLinks
@@ -49,7 +49,7 @@ from quorate.node.facts.running_services import (
     parse_service_listing,
 )
 from quorate.ports import ApiServerClient, Certificates, RemoteNodes
-from quorate.remote.command import Command, Node, build_node
+from quorate.remote.command import Node, build_node
 
 INTERNAL_ERROR = " with 500: "
 OBJECTS_S = 10.0  # for an API server that has just answered
@@ -98,9 +98,9 @@ class ClusterObserver:
         }
         uses = observations.list_known_uses(earlier or (), node.name)
         if earlier is None and (files := observations.list_replaceable_files(settings, state)):
-            users = parse_file_users(self._read(node, build_user_listing(files)))
+            users = parse_file_users(read_node_text(self.hosts, node, build_user_listing(files)))
             uses = observations.select_file_uses(users, certificates)
-        running = parse_service_listing(self._read(node, build_service_listing(uses)))
+        running = parse_service_listing(read_node_text(self.hosts, node, build_service_listing(uses)))
         settings_look = Look(
             (
                 *observations.observe_certificates(node.name, state, certificates),
@@ -111,9 +111,6 @@ class ClusterObserver:
         expects_pods = had_pods or bool(state.programs.manifests)
         services = observations.observe_services(settings, node.name, running, uses, expects_pods=expects_pods)
         return state, merge_looks((services, settings_look))
-
-    def _read(self, node: Node, command: Command) -> str:
-        return b"".join(self.hosts.read(node, command)).decode(errors="replace")
 
     def _observe_api_servers(
         self, settings: Cluster, nodes: tuple[Node, ...], earlier: Earlier, within_s: float

@@ -8,7 +8,15 @@ from typing import cast
 from urllib.parse import urlsplit
 
 from activities.cluster.outage_survey import build_database_reader
-from activities.cluster.queries import PARALLEL, Tunnels, ask_all, read_secret, try_asking, tunnel_or_connect
+from activities.cluster.queries import (
+    PARALLEL,
+    Tunnels,
+    ask_all,
+    read_node_text,
+    read_secret,
+    try_asking,
+    tunnel_or_connect,
+)
 from activities.engine.audited import AuditedHosts
 from quorate.cluster.discovery import installation
 from quorate.cluster.discovery.addressed_cluster import AddressedCluster, assign_urls, list_advertised_urls
@@ -170,7 +178,7 @@ class ClusterDiscovery:
         if not (own and own.is_etcd_member):
             return met
         query = installation.build_newest_snapshot_query(own.snapshot_dir)
-        name = b"".join(self.hosts.read(node, query)).decode(errors="replace").strip()
+        name = read_node_text(self.hosts, node, query).strip()
         if name and (recorded := self._read_members(node, met, f"{own.snapshot_dir}/{name}")):
             return replace(
                 met, recorded=replace(recorded, index=0), recorded_in="a snapshot"

@@ -54,7 +54,7 @@ class HostKeyTrust:
         """Compare the keys without a login; change nothing."""
         pinned = self._pins(node)
         try:
-            rows = compare_host_keys(pinned, self._shown(node))
+            rows = compare_host_keys(pinned, self.keys.scan_host_keys(node))
             vouched = self._list_certificate_rows(node, pinned) if pinned.authorities else ()
         except QuorateError as error:
             return HostKeyComparison(node, compare_host_keys(pinned, ()), str(error))
@@ -70,7 +70,7 @@ class HostKeyTrust:
 
     def pin(self, node: Node, fingerprint: str, ticket: Ticket, reason: str) -> PinnedHostKeys:
         """Pin the present key, if it has the fingerprint that a person has read elsewhere. Record that first."""
-        pinned, shown = self._pins(node), self._shown(node)
+        pinned, shown = self._pins(node), self.keys.scan_host_keys(node)
         key = next((each for each in shown if each.fingerprint == fingerprint), None)
         if key is None:
             raise Refusal(
@@ -99,9 +99,6 @@ class HostKeyTrust:
 
     def _pins(self, node: Node) -> PinnedKeys:
         return find_pinned_keys(self.files.read(node.ssh.known_hosts), node.known_host_name)
-
-    def _shown(self, node: Node) -> tuple[HostKey, ...]:
-        return self.keys.scan_host_keys(node)
 
 
 def format_host_keys(keys: tuple[HostKey, ...]) -> str:

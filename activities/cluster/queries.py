@@ -89,6 +89,11 @@ def write_absent_records(
     raise Unreachable("other clients keep writing the same keys")
 
 
+def read_node_text(hosts: RemoteNodes | AuditedHosts, node: Node, command: Command) -> str:
+    """Return the whole output of a command that only reads. Bytes that are not UTF-8 are replaced."""
+    return b"".join(hosts.read(node, command)).decode(errors="replace")
+
+
 def read_secret(hosts: RemoteNodes | AuditedHosts, node: Node, command: Command) -> bytes:
     """Return output that has keys or tokens. Refusal if sudo would record it without the inventory's consent."""
     return b"".join(hosts.read(node, replace(command, is_secret=True)))

@@ -21,7 +21,7 @@ from activities.continuous.fold_file import open_file_copy
 from activities.streams.codecs import decompress_zstd
 from activities.zip_files import IndexReader, open_zip
 from quorate.backup.snapshot_file import FileLocation, SnapshotFile
-from quorate.common.advice import Advice, advise
+from quorate.common.advice import advise
 from quorate.common.converge import Heartbeat
 from quorate.common.errors import BadInput, CommandFailed, Corrupt
 from quorate.etcd.database.bbolt import read_meta_page
@@ -98,7 +98,9 @@ class SnapshotFiles:
         script = 'if [ -f "$0" ]; then stat -L -c "%s %Y" -- "$0"; fi'
         printed = b"".join(self.hosts.read(node, Command(("sh", "-c", script, location.path))))
         if not printed:
-            raise BadInput(f"{location} does not exist, or is not a file", next=advise_listing(node, location))
+            comment = f"without a quorum, it lists the snapshots on {location.member}"
+            listing = advise("inspect", node.cluster, comment=comment)
+            raise BadInput(f"{location} does not exist, or is not a file", next=listing)
         if not (found := re.fullmatch(rb"([0-9]+) (-?[0-9]+)\s*", printed)):
             raise CommandFailed(f"{location} cannot be read: stat has printed {printed[:80]!r}")
         return int(found[1]), int(found[2])
@@ -111,10 +113,6 @@ class SnapshotFiles:
         size_bytes = read_meta_page(first).db_bytes + TRAILER_BYTES
         with open_file_copy(chain((first,), pieces), size_bytes, self.directory, tick) as copy:
             yield OpenedFile(saved.location, copy.read, copy.size_bytes, saved.modified_at)
-
-
-def advise_listing(node: Node, location: FileLocation) -> Advice:
-    return advise("inspect", node.cluster, comment=f"without a quorum, it lists the snapshots on {location.member}")
 
 
 @contextmanager

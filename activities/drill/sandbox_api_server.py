@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from activities.cluster.bundle_reader import read_bundle
+from activities.cluster.queries import read_node_text
 from activities.drill.sandbox_programs import ProveStep, SandboxPrograms, refuse_damaged_programs
 from activities.drill.sandbox_restore import guard_step, read_chosen_manifest
 from activities.engine.services import Services
@@ -174,7 +175,7 @@ class ApiServerActivities:
         if (running := find_node_process(seen, API_SERVER)) is None:
             return None
         query = build_socket_query(running)
-        endpoints = b"".join(hosts.read(node, query)).decode(errors="replace") if query else ""
+        endpoints = read_node_text(hosts, node, query) if query else ""
         return read_node_keys(node.name, running, seen, endpoints)
 
     def _read_bundle(self, step: ProveStep, manifest: Manifest) -> tuple[tuple[PackedFile, ...], str]:

@@ -1,10 +1,9 @@
 """Restore a backup in the sandbox: send, restore, compare, start etcd, query it, and remove everything."""
 
 import hashlib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from functools import wraps
 
 from activities.continuous.change_log import open_change_log
@@ -112,11 +111,11 @@ class SandboxActivities:
         index = self.services.read_backup_index(
             self.services.stores.at(request.store, step.ticket), request.store, request.cluster
         )
-        if not request.snapshot and not is_proof_due(index, request.within_s, self._now()):
+        if not request.snapshot and not is_proof_due(index, request.within_s, self.services.read_utc_time()):
             return ProofBackup(
                 note=f"nothing was due: a backup was proved in the last {request.within_s / 86400:g} days"
             )
-        doubts = self._find_untrusted(index.manifests, request)
+        doubts = self.services.find_untrusted(index.manifests, request.cluster, request.trust)
         found = choose_proof_backup(index, request, doubts)
         if why := doubts.get(found.id):
             raise Refusal(f"{found.id}: {why}", next=advise("snapshots ls", request.cluster))
@@ -267,10 +266,12 @@ class SandboxActivities:
         request, manifest = task.request, read_chosen_manifest(self.services.stores, step)
         store = self.services.stores.at(request.store, step.ticket)
         kind = MarkKind.QUARANTINED if task.differs else MarkKind.RESTORED
-        mark = Mark(manifest.directory, kind, self._now(), step.ticket.actor, step.ticket.operation, task.differs)
+        at = self.services.read_utc_time()
+        mark = Mark(manifest.directory, kind, at, step.ticket.actor, step.ticket.operation, task.differs)
         write_mark(store, date_after_overruled(store, mark), self.services.load_key())
         index = self.services.read_backup_index(store, request.store, request.cluster)
-        return build_prove_result(task, get_newest_counting_id(index, self._find_untrusted(index.manifests, request)))
+        doubts = self.services.find_untrusted(index.manifests, request.cluster, request.trust)
+        return build_prove_result(task, get_newest_counting_id(index, doubts))
 
     def _prepare(self, step: ProveStep) -> None:
         """Start the watch that cleans up. On a member's node, check the gates before, and set the limits after."""
@@ -395,12 +396,6 @@ class SandboxActivities:
         self, step: ProveStep, look: Probe, decide: Decide[NodeState, Command], patience_s: float = 60
     ) -> NodeState:
         return step.converge_host(self._host(step, look), decide, patience_s).seen
-
-    def _find_untrusted(self, manifests: tuple[Manifest, ...], request: ProveRequest) -> Mapping[str, str]:
-        return self.services.find_untrusted(manifests, request.cluster, request.trust)
-
-    def _now(self) -> datetime:
-        return datetime.fromtimestamp(self.services.clock.time(), UTC)
 
 
 def read_chosen_manifest(stores: AuditedStores, step: ProveStep) -> Manifest:

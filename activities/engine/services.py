@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 from activities.engine.audited import AuditedEtcds, AuditedHosts, AuditedStores, AuditWriter, OpenJournal
@@ -70,6 +71,9 @@ class Services:
     ) -> Mapping[str, str]:
         """Say by id why a backup is not trusted. `trust` is that of a request."""
         return find_untrusted_backups(manifests, replace(self.find_signers(cluster), trust=trust))
+
+    def read_utc_time(self) -> datetime:
+        return datetime.fromtimestamp(self.clock.time(), UTC)
 
     def open_audit(self, ticket: Ticket, place: str) -> AuditWriter:
         """Open the audit trail for actions that no audited port records, such as those through an API server."""

@@ -52,7 +52,7 @@ from quorate.etcd.key_differences import (
 )
 from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
-from quorate.ports import EtcdClient, ObjectStore
+from quorate.ports import EtcdClient
 from quorate.remote.command import Command, Node
 from quorate.restore.outage import USUAL_COMPRESSION
 
@@ -172,7 +172,8 @@ class KeyListActivities:
 
     def _read_saved_keys(self, step: ClusterStep) -> dict[str, int]:
         task = step.task
-        snapshot, stored = task.snapshot, self._store(step).get(build_list_key(task))
+        assert task.store, "a restore always has one"
+        snapshot, stored = task.snapshot, self.services.stores.at(task.store, step.ticket).get(build_list_key(task))
         clear = decrypt_stream(
             self.services.cipher, stored, snapshot.recipients, snapshot.identities, build_list_key(task)
         )
@@ -222,10 +223,6 @@ class KeyListActivities:
                 raise Failed(f"more than {KEYS_MAX} keys are not listed")
             if self.services.clock.monotonic() > limit:
                 raise Failed(f"{listed_count} keys took longer than {limit_s:.0f} s to list")
-
-    def _store(self, step: ClusterStep) -> ObjectStore:
-        assert step.task.store, "a restore always has one"
-        return self.services.stores.at(step.task.store, step.ticket)
 
 
 def count_listable_keys(etcd: EtcdClient, revision: int) -> int:

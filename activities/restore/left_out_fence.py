@@ -7,7 +7,7 @@ node, or the node's log names the former cluster.
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from activities.cluster.queries import ask_all
+from activities.cluster.queries import ask_all, read_node_text
 from activities.engine.audited import AuditedHosts
 from activities.engine.deadlines import ignore_progress
 from activities.restore.node_activities import LAST_TURN
@@ -121,7 +121,7 @@ class LeftOutFence:
         """Return a later operation of another state directory that has changed the node's data, or an empty text."""
         listing = Command(("ls", "-1", f"{out.node.lock_dir}/{out.cluster}"))
         try:
-            names = b"".join(self.hosts.read(out.node, listing)).decode(errors="replace").split()
+            names = read_node_text(self.hosts, out.node, listing).split()
         except QuorateError:
             return ""
         changes = (

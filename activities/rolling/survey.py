@@ -8,7 +8,7 @@ from typing import Any
 
 from activities.cluster.api_rights import read_kubeadm_config, require_kubeadm_rights
 from activities.cluster.certificate_survey import CertificateSurveyor, ask_other_etcds
-from activities.cluster.queries import PARALLEL, ForwardedApis, ask_all, ask_any_member, try_asking
+from activities.cluster.queries import PARALLEL, ForwardedApis, ask_all, ask_any_member, read_node_text, try_asking
 from activities.cluster.survey import ClusterSurveyor
 from quorate.cluster.data_source import choose_hash_revisions
 from quorate.cluster.state import ClusterState
@@ -187,9 +187,7 @@ class RollingSurveyor:
 
     def _read(self, case: RollingContext, name: str, command: Command) -> str:
         node = next(each for each in list_machines(case.request.cluster, case.settings) if each.name == name)
-        return b"".join(self.surveyor.hosts.read(node, replace(command, silence_s=SILENCE_S))).decode(
-            errors="replace"
-        )
+        return read_node_text(self.surveyor.hosts, node, replace(command, silence_s=SILENCE_S))
 
     def _find_endpoint_pods(self, case: RollingContext) -> dict[str, tuple[str, ...]]:
         """Return the manifests of a virtual IP on each node that has some."""

@@ -144,6 +144,15 @@ def _take_items(items_queue: queue.Queue[bytes | _EndOfItems | BaseException], t
 # Count and hash the bytes of a stream, or compare them with a known hash.
 
 
+def report_chunks(chunks: Iterable[bytes], verb: str, tick: Heartbeat) -> Iterator[bytes]:
+    """Pass the chunks on, and report how many bytes have passed."""
+    size_bytes = 0
+    for chunk in chunks:
+        size_bytes += len(chunk)
+        tick(f"{size_bytes} bytes {verb}")
+        yield chunk
+
+
 class StreamChecksum:
     """The size and the sha256 of a stream."""
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from activities.attempt import AttemptThreads
-from activities.cluster.queries import ask_all, read_secret, try_asking
+from activities.cluster.queries import ask_all, read_node_text, read_secret, try_asking
 from activities.engine.audited import AuditWriter
 from activities.engine.deadlines import start_deadline
 from activities.engine.services import Services
@@ -180,9 +180,7 @@ class ControlPlanes:
         encryption = parse_encryption_config(text) if command and (text := read_keys(command)) else EncryptionConfig()
         if encryption is None:
             raise Failed(f"{node.name}: {path} is no valid encryption configuration")
-        host_name = (
-            b"".join(self.services.hosts.read(node, Command(("uname", "-n")))).decode(errors="replace").strip()
-        )
+        host_name = read_node_text(self.services.hosts, node, Command(("uname", "-n"))).strip()
         return replace(
             found, encryption=encryption, host_name=host_name, has_super_admin=SUPER_ADMIN_FILE in seen.paths
         )

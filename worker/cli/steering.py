@@ -23,6 +23,10 @@ lazy from worker.service.operations.operations_list import find_latest_operation
 lazy from worker.service.operations.steering import accept_regressions
 lazy from worker.service.records.record_lookup import LATEST_OPERATION
 
+# These commands learn the runbook of an operation only from its result. After an earlier error, their released JSON
+# has the empty fields of this runbook.
+ASSUMED_RUNBOOK = "restore"
+
 
 def retry(
     ctx: typer.Context,
@@ -79,7 +83,7 @@ def rollback(
     `quorate abort`. To take back a wrong change of objects or keys, use `quorate revert`.
     """
     cli = get_cli_context(ctx, output)
-    with cli.open_answer(HeldChangeAnswer, runbook="restore", operation=operation):
+    with cli.open_answer(HeldChangeAnswer, runbook=ASSUMED_RUNBOOK, operation=operation):
         settings, timeout_s = cli.open_settings(), parse_duration_option(wait_timeout)
         send_to_operation(
             settings, operation, lambda control: control.resolve_hold("rollback", get_actor(actor_option))
@@ -104,7 +108,7 @@ def abort(
     `quorate cancel`.
     """
     cli = get_cli_context(ctx, output)
-    with cli.open_answer(HeldChangeAnswer, runbook="restore", operation=operation):
+    with cli.open_answer(HeldChangeAnswer, runbook=ASSUMED_RUNBOOK, operation=operation):
         result = send_to_operation(
             cli.open_settings(), operation, lambda control: control.abort(get_actor(actor_option))
         )
@@ -164,7 +168,7 @@ def watch(
     """
     cli = get_cli_context(ctx, output)
     settings = cli.open_settings()
-    with cli.open_answer(ChangeAnswer, runbook="restore", operation=operation or None) as answer:
+    with cli.open_answer(ChangeAnswer, runbook=ASSUMED_RUNBOOK, operation=operation or None) as answer:
         if operation in {"", LATEST_OPERATION}:
             operation = answer.operation = asyncio.run(find_latest_operation(settings, print_warning))
         result = asyncio.run(read_final_result(settings, operation))
@@ -185,7 +189,7 @@ def adopt(ctx: typer.Context, cluster: ClusterName, *, shared: SharedOptions) ->
     that has ended, use `quorate accept`.
     """
     cli = get_cli_context(ctx, shared.output)
-    with cli.open_answer(HeldChangeAnswer, runbook="restore") as answer:
+    with cli.open_answer(HeldChangeAnswer, runbook=ASSUMED_RUNBOOK) as answer:
         wiring = cli.build_wiring()
         settings = wiring.settings
         has_daemon = asyncio.run(plan_and_run.has_free_daemon(settings, cluster))

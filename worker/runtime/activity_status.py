@@ -2,7 +2,6 @@
 
 from typing import TYPE_CHECKING
 
-from temporalio.api.common.v1 import Payloads
 from temporalio.api.failure.v1 import Failure
 from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.client import WorkflowExecutionDescription
@@ -31,9 +30,10 @@ async def read_activity(place: str, pending: PendingActivityInfo) -> ActivitySta
     failure, awaits_retry = unwrap_failure(pending.last_failure), pending.HasField("next_attempt_schedule_time")
     is_running = pending.HasField("last_started_time") and not awaits_retry
     has_heartbeat = pending.HasField("last_heartbeat_time")
+    details = await pydantic_data_converter.decode(pending.heartbeat_details.payloads)
     return ActivityStatus(
         place=place,
-        text=await read_heartbeat_text(pending.heartbeat_details),
+        text=str(details[0]) if details else "",
         attempt=pending.attempt,
         heartbeat_at=pending.last_heartbeat_time.seconds if has_heartbeat else None,
         failure=describe_last_failure(failure),
@@ -56,8 +56,3 @@ def describe_last_failure(failure: Failure) -> str:
     timeout_type, cause = failure.timeout_failure_info.timeout_type, unwrap_failure(failure.cause)
     last_error = cause.message if cause.HasField("application_failure_info") else ""
     return describe_timeout(TimeoutType(timeout_type) if timeout_type else None, last_error)
-
-
-async def read_heartbeat_text(details: Payloads) -> str:
-    values = await pydantic_data_converter.decode(details.payloads)
-    return str(values[0]) if values else ""

@@ -16,7 +16,7 @@ from quorate.node.tls.leaf_renewal import PEM_BLOCK
 from quorate.ports import Certificates, SecretResolver
 from quorate.remote.command import list_ssh_certificates
 
-FOR_EVER = 2**64 - 1
+FOR_EVER = 2**64 - 1  # the `valid_before` of an SSH certificate that never expires
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from google.protobuf.message import Message
 
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.connection import (
+    AUTH_OFF_MESSAGE,
     CALL_S,
     ClientIdentity,
     EtcdLogin,
@@ -448,7 +449,7 @@ class GrpcEtcd:
         except LoginRefused:
             return True
         except Failed as error:
-            if "authentication is not enabled" in str(error):
+            if AUTH_OFF_MESSAGE in str(error):
                 return False
             raise
         return True

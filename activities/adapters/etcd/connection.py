@@ -39,6 +39,7 @@ KEEPALIVE_ANSWER_S = 10.0
 WINDOW_BYTES_MIN = 1 << 20
 # A page of 64 values of 10 MiB fits, and so does the deletion of 2,500,000 keys in one answer of a watch.
 ANSWER_BYTES_MAX = 1 << 30
+AUTH_OFF_MESSAGE = "authentication is not enabled"
 TOO_LARGE_MESSAGE = "Received message larger than max"  # etcd writes it in lower case, about a request
 CHANNEL_OPTIONS = (
     ("grpc.max_receive_message_length", ANSWER_BYTES_MAX),
@@ -160,7 +161,7 @@ class EtcdLogin:
             message = f"{error}; the password begins or ends with white space, which counts as a part of it"
             raise LoginRefused(message, next=error.advice) from error
         except Failed as error:
-            if "authentication is not enabled" in str(error):
+            if AUTH_OFF_MESSAGE in str(error):
                 return ""
             raise
 

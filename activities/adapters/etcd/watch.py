@@ -17,6 +17,7 @@ from google.protobuf.message import Message
 from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import FIRST_KEY, STALE_TOKEN_MESSAGES, GrpcEtcds, build_member, format_hex
 from activities.adapters.etcd.connection import (
+    AUTH_OFF_MESSAGE,
     CALL_S,
     find_member_link,
     is_too_large,
@@ -211,7 +212,7 @@ class GrpcWatchedMember:
             try:
                 self.token = (await self._send("Auth/Authenticate", request, rpc.AuthenticateResponse, CALL_S)).token
             except Failed as error:
-                if "authentication is not enabled" not in str(error):
+                if AUTH_OFF_MESSAGE not in str(error):
                     raise
                 self.token = ""
         return (("token", self.token),) if self.token else ()

@@ -20,7 +20,7 @@ from azure.storage.blob import BlobBlock, BlobClient, BlobProperties, ContainerC
 from requests.utils import get_environ_proxies, select_proxy
 
 from activities.adapters.proxy_errors import describe_proxy
-from activities.adapters.stores.transfers import PartReader, resume_download
+from activities.adapters.stores.transfers import TICK_S, UPLOADERS, PartReader, resume_download
 from quorate.common.advice import NO_ADVICE, Advice, advise
 from quorate.common.converge import Heartbeat
 from quorate.common.errors import AlreadyThere, Archived, Corrupt, Denied, Missing, QuorateError, Unreachable
@@ -266,9 +266,6 @@ def stream_chunks(chunks: Iterator[bytes], size_bytes: int, what: str) -> Iterat
 
 
 # Upload an object to Azure in blocks, two at a time. They form no object until their list is committed.
-
-UPLOADERS = 2
-TICK_S = 1.0
 
 
 def format_block_id(mark: str, number: int, sent_at: float) -> str:

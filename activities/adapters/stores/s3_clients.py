@@ -29,8 +29,8 @@ from botocore.utils import determine_content_length, parse_timestamp
 
 from activities.adapters.stores.s3_errors import LIBRARY_ERRORS, map_s3_errors
 from activities.adapters.stores.s3_store import S3Store
-from activities.adapters.stores.s3_upload import UPLOADERS, StoreFeatures, allow_slow_sending, use_md5_checksum
-from activities.adapters.stores.transfers import STALL_S
+from activities.adapters.stores.s3_upload import StoreFeatures, allow_slow_sending, use_md5_checksum
+from activities.adapters.stores.transfers import STALL_S, UPLOADERS
 from quorate.inventory.stores import S3
 from quorate.ports import SecretResolver
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from botocore.awsrequest import AWSHTTPConnection, AWSHTTPConnectionPool, AWSHTTPSConnection, AWSHTTPSConnectionPool
 from botocore.exceptions import ClientError
 
-from activities.adapters.stores.transfers import PartReader, SlowSending
+from activities.adapters.stores.transfers import TICK_S, UPLOADERS, PartReader, SlowSending
 from activities.adapters.tls import WithOwnContext
 from quorate.common.converge import Heartbeat
 
@@ -98,9 +98,6 @@ def encode_base64(digest: bytes) -> str:
 
 
 # Upload an object to S3 in parts: cut, send two at a time, complete.
-
-UPLOADERS = 2
-TICK_S = 1.0
 
 
 class SlowSendingPool(AWSHTTPConnectionPool):

@@ -40,6 +40,9 @@ def resume_download(chunks: Iterator[bytes], read_from: Callable[[int], Iterator
 
 # Cut a stream into the parts of an upload.
 
+UPLOADERS = 2  # the number of parts that are sent at the same time
+TICK_S = 1.0  # between the reports of an upload that waits for a part
+
 
 @dataclass(slots=True)
 class PartReader:

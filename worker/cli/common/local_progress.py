@@ -75,14 +75,6 @@ class LocalProgress:
                 rate, self.rate_updated_at = self.rates.update_rate(self.place, now, text), now
             self.activity = PlaceActivity(self.place, text, attempt=1, silent_s=0.0, rate=rate)
 
-    def count_bytes(self, pieces: Iterator[bytes], verb: str) -> Iterator[bytes]:
-        """Pass the pieces on, and report how many bytes have passed."""
-        size_bytes = 0
-        for piece in pieces:
-            yield piece
-            size_bytes += len(piece)
-            self.report_activity(f"{size_bytes} bytes {verb}")
-
     def show_note(self, note: str) -> None:
         """Say why the running step waits."""
         print_warning(note)

@@ -86,7 +86,7 @@ def watch_health(settings: Settings, query_temporal: Callable[[], Awaitable[obje
             while True:
                 readiness.stop_if_state_replaced()
                 rotate_logs(settings.state)
-                readiness.machine_obstacle = find_machine_obstacle(settings.state)
+                readiness.machine_obstacle = find_descriptor_obstacle() or find_disk_obstacle(settings.state)
                 own_obstacle = readiness.find_own_obstacle()
                 write_obstacles(
                     (own_obstacle,)
@@ -158,10 +158,6 @@ def raise_descriptor_limit(needed: int) -> None:
     soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 2 * needed > soft_limit:
         resource.setrlimit(resource.RLIMIT_NOFILE, (min(2 * needed, hard_limit), hard_limit))
-
-
-def find_machine_obstacle(state: Path) -> BackupObstacle | None:
-    return find_descriptor_obstacle() or find_disk_obstacle(state)
 
 
 def find_descriptor_obstacle() -> BackupObstacle | None:

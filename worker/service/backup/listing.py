@@ -146,7 +146,7 @@ class BackupReader:
             comparison = ComparedIndex(replace(index, manifests=index.manifests[older_count:]), 0.0, older_count)
         trust = self.wiring.find_signers(cluster).backup_keys
         distrust_reasons = cache.find_distrust_reasons(
-            comparison.index, trust, lambda each: self._explain_distrust(each, trust)
+            comparison.index, trust, lambda each: find_signature_problem(each, trust, self.wiring.signatures)
         )
         is_from_cache = bool(comparison.compared_at)
         return ClusterBackups(
@@ -157,9 +157,6 @@ class BackupReader:
             is_from_cache=is_from_cache,
             older_count=comparison.older,
         )
-
-    def _explain_distrust(self, manifest: Manifest, trust: tuple[str, ...]) -> str:
-        return find_signature_problem(manifest, trust, self.wiring.signatures)
 
 
 def join_cluster_backups(by_store: Mapping[str, ClusterBackups], gaps: Iterable[StoreGap]) -> ClusterBackups:

@@ -12,7 +12,7 @@ from activities.cluster.bundle_reader import read_bundle
 from activities.continuous.moment_snapshot import FoldedSnapshot
 from activities.durable_files import create_file, remove_parts
 from activities.path_checks import path_exists
-from activities.streams.pipeline import drain_stream
+from activities.streams.pipeline import drain_stream, report_chunks
 from quorate.backup.catalogue import Manifest
 from quorate.common.advice import advise
 from quorate.common.control_characters import show_on_one_line
@@ -89,11 +89,11 @@ def pull_backup(wiring: Wiring, pull: Pull, progress: Progress, answer: CheckedS
             pieces = read_bundle(
                 store, wiring.cipher, manifest, wiring.settings.get_cluster(cluster).backup.identities
             )
-            write_new_file(path, progress.count_bytes(pieces, "written"))
+            write_new_file(path, report_chunks(pieces, "written", progress.report_activity))
         answer.bundle = path
     if path := pull.files.get("snapshot"):
         with progress.track_step("snapshot"), open_snapshot_at(wiring, manifest, pull.moment, pull.store) as snapshot:
-            write_new_file(path, progress.count_bytes(snapshot.read_chunks(), "written"))
+            write_new_file(path, report_chunks(snapshot.read_chunks(), "written", progress.report_activity))
             manifest = snapshot.manifest
     answer.mark_sound(manifest)
     return manifest
@@ -248,9 +248,6 @@ class Progress(Protocol):
 
     def report_activity(self, text: str) -> None:
         """Receive what the running step does, such as `12 MiB read`. Any thread may call this."""
-
-    def count_bytes(self, pieces: Iterator[bytes], verb: str) -> Iterator[bytes]:
-        """Pass the pieces on, and report how many bytes have passed."""
 
     def show_note(self, note: str) -> None:
         """Receive the reason why the running step waits."""

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from quorate.common.advice import Advice
+from quorate.diagnosis.advisor import ROOT_OPTIONS
 from quorate.runbooks.table import NODE_COMMANDS
 
 # A test compares this with the command line, which the console cannot import.
@@ -15,7 +16,6 @@ COMMANDS_WITH_ACTOR = frozenset(
         *("snapshots protect", "snapshots unprotect", "schedule pause", "schedule resume", "report make"),
     }
 )
-ROOT_OPTIONS = ("--config", "--timeout")  # each has a value, and stands before the command
 
 
 def add_actor(advice: Advice, name: str) -> Advice:

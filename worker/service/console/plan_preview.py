@@ -2,7 +2,6 @@
 
 import shlex
 import time
-from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC
@@ -184,9 +183,6 @@ class SilentProgress:
 
     def report_activity(self, text: str) -> None:
         pass
-
-    def count_bytes(self, pieces: Iterator[bytes], verb: str) -> Iterator[bytes]:  # noqa: ARG002 - as in the protocol
-        return pieces
 
     def show_note(self, note: str) -> None:
         pass

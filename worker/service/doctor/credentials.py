@@ -20,8 +20,8 @@ from quorate.remote.sudo_log import describe_sudo_log
 from quorate.rolling import upgrade_gates
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, WarningText, advise_editing_inventory, run_check
+lazy from worker.runtime.credential_expiry import FOR_EVER
 
-FOR_EVER = 2**64 - 1
 EXPIRY = timedelta(days=14)
 RENEW = "issue a new certificate and replace the file"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from activities.adapters.stores.location import locate_store
 from activities.cluster.bundle_reader import open_bundle
-from activities.cluster.queries import ask_all
+from activities.cluster.queries import ask_all, read_node_text
 from quorate.backup import recovery_kit
 from quorate.backup.bundle import UNLISTED_API_SERVERS
 from quorate.backup.catalogue import Manifest, find_newest_backup
@@ -382,7 +382,7 @@ def check_server_bundle(wiring: Wiring, name: str, cluster: Cluster, survey: Clu
 
     def read_password(member: str) -> str:
         node = build_node(name, cluster, cluster.member(member, name))
-        return parse_token_password(b"".join(wiring.hosts.read(node, read_token)).decode(errors="replace").strip())
+        return parse_token_password(read_node_text(wiring.hosts, node, read_token).strip())
 
     assert newest.bundle
     unknown = f"it is unknown whether the token was rotated after {newest.id}"

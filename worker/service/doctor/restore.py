@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from activities.backup.program_upload import SURVEY_S, survey_images
+from activities.cluster.queries import read_node_text
 from activities.drill.sandbox_member import SandboxMembers
 from activities.drill.sandbox_programs import find_release_program, require_sandbox_programs
 from activities.streams.codecs import decompress_zstd
@@ -142,7 +143,7 @@ def restore_sample(wiring: Wiring, node: Node, tool: RestoreTool) -> str:
     command = build_sample_restore(tool, get_parent(node.lock_dir))
     if tool.stored:
         return wiring.hosts.feed(node, command, read_stored_tool(wiring, node.cluster, tool.stored))
-    return b"".join(wiring.hosts.read(node, command)).decode(errors="replace")
+    return read_node_text(wiring.hosts, node, command)
 
 
 def read_stored_tool(wiring: Wiring, cluster: str, tool: StoredTool) -> Iterator[bytes]:

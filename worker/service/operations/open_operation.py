@@ -126,6 +126,7 @@ class TransferReport(NamedTuple):
 
 def parse_transfer(text: str) -> TransferReport | None:
     """Parse `12 MiB stored` or `1024 of 4096 bytes sent`, the forms in which a heartbeat counts bytes."""
+    # The server stores a heartbeat as this text, also that of a daemon of an earlier release.
     if not (match := BYTE_COUNT.match(text)):
         return None
     shift = 20 if match["unit"] == "MiB" else 0

@@ -168,6 +168,7 @@ def list_action_facts(plan: Plan) -> Iterator[PlanFact]:
 
 def is_among_losses(plan: Plan, remark: str) -> bool:
     """Tell whether a remark for afterwards only repeats a loss, with or without a label before it."""
+    # The plan may come from a record or a history, which has both only as sentences.
     return any(loss.endswith(remark) or remark.endswith(f": {loss}") for loss in plan.losses)
 
 
