@@ -24,7 +24,7 @@ from quorate.ports import (
 )
 from quorate.remote.command import Command, Node
 
-# Ask members, nodes or API servers: all at the same time, or one after another until one answers.
+# Ask several targets.
 # An error becomes a NoAnswer, so that a silent one hides no other answer.
 
 WRITE_ATTEMPTS = 5
@@ -87,6 +87,11 @@ def write_absent_records(
         present = etcd.read_records(batch)
         batch = {key: record for key, record in batch.items() if key not in present}
     raise Unreachable("other clients keep writing the same keys")
+
+
+def read_node_text(hosts: RemoteNodes | AuditedHosts, node: Node, command: Command) -> str:
+    """Return the whole output of a command that only reads. Bytes that are not UTF-8 are replaced."""
+    return b"".join(hosts.read(node, command)).decode(errors="replace")
 
 
 def read_secret(hosts: RemoteNodes | AuditedHosts, node: Node, command: Command) -> bytes:

@@ -2,7 +2,6 @@
 
 import shlex
 import time
-from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC
@@ -154,7 +153,7 @@ def read_revert_query(command: PlanCommand) -> RevertQuery:
     return RevertQuery(namespace, prefix, command.list_values(NAME_ARGUMENT), read_moment(command))
 
 
-# Make the plan of a command only to show it.
+# Call the planner of the command.
 
 OVERRIDE_ROUNDS = 2  # an override can change the plan, so that a further gate refuses
 
@@ -184,9 +183,6 @@ class SilentProgress:
 
     def report_activity(self, text: str) -> None:
         pass
-
-    def count_bytes(self, pieces: Iterator[bytes], verb: str) -> Iterator[bytes]:  # noqa: ARG002 - as in the protocol
-        return pieces
 
     def show_note(self, note: str) -> None:
         pass
