@@ -1,4 +1,4 @@
-"""What runs beside the stages of a drill: the probe, and the checks of the inventory, which can stop it."""
+"""Run the probe and the checks of the inventory beside the stages of a drill. A check can stop the drill."""
 
 import asyncio
 from collections.abc import Coroutine

@@ -33,7 +33,6 @@ with workflow.unsafe.imports_passed_through():
     from workflows.planned_operation import PlannedOperation
 
 
-SITUATION_S = 10.0
 API_STEPS = frozenset({"start-api", "ready"})  # the first write of Kubernetes waits for them, so no backup runs yet
 
 
@@ -222,7 +221,7 @@ class FirstMemberOperation(PlannedOperation):
                 "due.situation",
                 request.cluster,
                 result_type=ScheduleSituation,
-                **timeouts.build_step_options(SITUATION_S),
+                **timeouts.build_step_options(timeouts.SITUATION_S),
             )
             version = str(workflow.memo_value("version", ""))
             self.backup = await start_child_operation(

@@ -23,7 +23,6 @@ with workflow.unsafe.imports_passed_through():
     from workflows.plan_execution import StepAnswer
     from workflows.planned_operation import PlannedOperation
 
-SITUATION_S = 10.0
 OTHER_BACKUP = timedelta(seconds=10)  # until it is tried again beside a backup that runs already
 OTHER_BACKUP_TRIES = 60
 
@@ -84,7 +83,7 @@ class RollingOperation(PlannedOperation):
             "due.situation",
             self.request.cluster,
             result_type=ScheduleSituation,
-            **timeouts.build_step_options(SITUATION_S),
+            **timeouts.build_step_options(timeouts.SITUATION_S),
         )
         request = replace(
             narrow_backup(self.request.backup, step_input),

@@ -27,6 +27,7 @@ from quorate.engine.temporal_names import ServerNames
 HEARTBEAT = timedelta(seconds=5)  # the daemon sends one every second for each activity
 PLACE_HEARTBEAT = timedelta(minutes=1)  # a shorter one would let a busy machine lose its place to another backup
 CHECK_S = 10.0  # to verify a signature and record the result
+SITUATION_S = 10.0  # for the activity `due.situation`, before the backup of an operation
 GRACE = timedelta(seconds=30)  # until a worker that was killed late in a step is back
 
 

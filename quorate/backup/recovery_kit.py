@@ -11,6 +11,7 @@ from pydantic import ValidationError
 from quorate.backup.bundle import CA_KEY_FILE, list_ca_key_paths
 from quorate.backup.catalogue import Manifest, NonNegativeCount, Sha256Hex, StoredModel
 from quorate.common.errors import BadInput, Corrupt
+from quorate.common.quantities import DAY_S
 from quorate.common.times import format_utc_minute
 from quorate.inventory.distributions import locate_files
 from quorate.inventory.models import Cluster, Inventory
@@ -24,7 +25,6 @@ KIT_FILES_FOLDER, KIT_TOOLS_FOLDER, KIT_WHEELS_FOLDER, KIT_RUNBOOKS_FOLDER = "fi
 KIT_SERVER_FILE = "server/temporal"
 SECRET_REFERENCE = re.compile(r"^(env:|file:/|node:/|agent$|agent:)")
 PRIVATE_KEY_TEXT = re.compile(rb"PRIVATE KEY-----|AGE-SECRET-KEY-|AGE-PLUGIN-[A-Z0-9]+-1")
-DAY_S = 86400.0
 
 
 class KitFile(StoredModel):
@@ -79,13 +79,9 @@ def find_references(value: Any, where: str) -> Iterator[tuple[str, str]]:
 
 def list_kit_files(inventory: Inventory) -> tuple[str, ...]:
     """List files that the inventory names and that are not secret: pinned host keys, CAs of stores."""
-    found = [path for each in inventory.clusters.values() for path in list_known_hosts_files(each)]
+    found = [ssh.known_hosts for each in inventory.clusters.values() for ssh in list_ssh_settings(each)]
     found += [store.ca for store in inventory.stores.values() if store.ca]
     return tuple(sorted(set(found)))
-
-
-def list_known_hosts_files(cluster: Cluster) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(ssh.known_hosts for ssh in list_ssh_settings(cluster)))
 
 
 def check_no_private_key(name: str, data: bytes) -> bytes:

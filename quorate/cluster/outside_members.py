@@ -10,7 +10,7 @@ from quorate.backup.catalogue import UNKNOWN_CLUSTER_ID, Manifest
 from quorate.common.errors import NoAnswer
 from quorate.etcd.members import EtcdStatus, ListedMember, compute_quorum
 from quorate.etcd.membership import find_member_row
-from quorate.inventory.machines import Member
+from quorate.inventory.machines import Member, bracket_ipv6
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.runbooks.table import RUNBOOKS
@@ -131,7 +131,7 @@ def choose_client_url(row: ListedMember, like: Member) -> str:
     remote = (each for each in own if not is_loopback(each[1]))
     local = ((scheme, peer_host, port) for scheme, _, port in (*own, *split_urls(like.client_urls)))
     scheme, host, port = next(remote, None) or next(local)
-    return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
+    return f"{scheme}://{bracket_ipv6(host)}:{port}"
 
 
 def describe_running_members(survey: OutsideSurvey, inventory: Sequence[Member]) -> str:

@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-MIB = 1 << 20
+from quorate.common.quantities import MIB
+
 LOCAL_S = 0.001  # a shorter round trip stays within one data centre
 DISTANT_S = 0.01
 # A wait adds these round trips. They are twice what the work needs, because a full link doubles the round trip.

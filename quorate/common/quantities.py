@@ -1,4 +1,4 @@
-"""Format sizes, durations and ages, and parse the durations that people write."""
+"""Define the units of size and time, format quantities, and parse the durations that people write."""
 
 import math
 import re
@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 lazy from humanize import naturalsize
 
-# Format counts, sizes and durations.
+MIB, GIB = 1 << 20, 1 << 30
+HOUR_S, DAY_S = 3600.0, 86400.0
 
 
 def format_count(count: int, noun: str) -> str:

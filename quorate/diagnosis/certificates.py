@@ -7,9 +7,10 @@ from datetime import UTC, datetime
 from quorate.cluster.outage_causes import advise_rotation, list_etcd_certificates
 from quorate.cluster.state import ClusterState
 from quorate.common.advice import Advice, advise
+from quorate.common.quantities import DAY_S
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding
-from quorate.node.facts.certificates import DAY_S, EXPIRY_NOTICE_DAYS, Certificate, list_issuers
+from quorate.node.facts.certificates import EXPIRY_NOTICE_DAYS, Certificate, list_issuers
 from quorate.node.facts.etcd_settings import is_self_signed_file
 from quorate.restore.environment_gates import CERTIFICATE_DAYS_MIN
 

@@ -5,14 +5,13 @@ from dataclasses import dataclass
 
 from quorate.cluster.outage_causes import DISK_BYTES_MIN, advise_freeing_space
 from quorate.common.advice import advise
-from quorate.common.quantities import format_size
+from quorate.common.quantities import GIB, MIB, format_size
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.latencies import MemberLatencies
 from quorate.etcd.members import EtcdStatus
 from quorate.node.data.free_space import compute_staging_bytes
 
-GIB, MIB = 2**30, 2**20
 MEMBERS_MAX = 7  # each further member slows writes down and adds no safety
 REVISIONS_BEHIND_MAX = 10_000  # beyond this a member receives a whole snapshot instead of the log (snapshot-count)
 FRAGMENTED_BYTES_MIN = 256 * MIB  # below this, the free space is not worth a defragmentation

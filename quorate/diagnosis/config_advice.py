@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.quantities import GIB, MIB
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.etcd.members import CORRUPTING_VERSIONS, get_minor_version, parse_vendor_version
@@ -16,8 +17,6 @@ from quorate.node.facts import effective_flags
 from quorate.node.facts.effective_flags import V2_FLAG, serves_v2_api
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.flags.unknown_flags import is_renamed_flag, list_dropped_flags, list_unknown_flags
-
-GIB, MIB = 2**30, 2**20
 
 
 @dataclass(frozen=True, slots=True)

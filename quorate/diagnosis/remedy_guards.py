@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from quorate.common.quantities import DAY_S, HOUR_S
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Remedy
 from quorate.diagnosis.membership import list_learners
@@ -14,7 +15,6 @@ from quorate.node.facts.probe import NodeState
 from quorate.restore.environment_gates import get_quota_bytes
 from quorate.runbooks.table import get_abilities
 
-HOUR_S, DAY_S = 3600.0, 86400.0
 SIGHTINGS_MIN, SEEN_MIN_S = 3, 120.0
 LONGER_WAITS_S = {FaultKind.LEARNER: 600.0, FaultKind.DATA_LOST: 1800.0}
 RUNS_A_DAY = 2

@@ -15,6 +15,7 @@ from quorate.cluster.outage_causes import (
     list_etcd_certificates,
 )
 from quorate.common.advice import NO_ADVICE, Advice, advise
+from quorate.common.quantities import MIB
 from quorate.diagnosis import (
     certificates,
     cluster_size,
@@ -56,7 +57,6 @@ FIRST_FINDINGS = ("claimed", NOT_MOUNTED, FROZEN_STATE)
 STOPPED_FINDINGS = ("quorum-lost", "member-lost", "control-plane")
 LIVE_DATA = "the present keys need the space, and no old revision is left"
 QUOTA_PART_CRITICAL = 0.95  # above this, the quota is full within hours
-MIB = 1 << 20
 LATE_FACTOR = 2.0  # without an objective, a backup is late after this multiple of its interval
 
 

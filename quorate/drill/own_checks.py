@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from quorate.drill.outage import Span
 from quorate.drill.scenario import Scenario, Stage
 from quorate.engine.recovery_times import CHECK_VERB, Check, OutageGap, ProbeResult
-from quorate.inventory.drill_policy import BUILT_IN_CHECKS, NO_DRILLS, CheckGap
+from quorate.inventory.drill_policy import BUILT_IN_CHECKS, NO_DRILLS, CheckGap, Drills
 from quorate.inventory.models import Cluster
 
 PASSES = "it passes"
@@ -34,12 +34,16 @@ class OwnChecks:
     settings: Cluster
 
     @property
-    def added(self) -> tuple[CheckGap, ...]:
-        return (self.settings.drills or NO_DRILLS).get_policy(self.scenario.scenario).checks
+    def drill_settings(self) -> Drills:
+        return self.settings.drills or NO_DRILLS
+
+    @property
+    def added_checks(self) -> tuple[CheckGap, ...]:
+        return self.drill_settings.get_policy(self.scenario.scenario).checks
 
     @property
     def names(self) -> tuple[str, ...]:
-        return select_own_names((*self.scenario.list_own_checks(), *(each.check for each in self.added)))
+        return select_own_names((*self.scenario.list_own_checks(), *(each.check for each in self.added_checks)))
 
     @property
     def is_about_sandbox(self) -> bool:
@@ -76,7 +80,7 @@ class OwnChecks:
     def list_allowed_gaps(self, stage: Stage) -> dict[str, float]:
         """Return by check how long it may fail during the fault of a stage. The stricter of two limits counts."""
         limits = dict[str, list[float]]()
-        for each in (*stage.expect, *self.added) if stage.has_fault else ():
+        for each in (*stage.expect, *self.added_checks) if stage.has_fault else ():
             if each.check not in BUILT_IN_CHECKS:
                 limits.setdefault(each.check, []).extend(() if each.at_most is None else (each.at_most,))
         return {name: min(each, default=self.allowed_gap_s) for name, each in limits.items()}
@@ -97,12 +101,12 @@ class OwnChecks:
 
     def _list_proofs(self) -> tuple[str, ...]:
         """List the checks of `proof`. Without a fault, those that the inventory adds are among them."""
-        added = () if self.scenario.faults else self.added
+        added = () if self.scenario.faults else self.added_checks
         return select_own_names((*(each.check for each in self.scenario.proof), *(each.check for each in added)))
 
     def list_problems(self, cluster: str) -> Iterator[str]:
         """Say which checks the inventory lacks, and which cannot do what the scenario asks."""
-        defined = (self.settings.drills or NO_DRILLS).checks
+        defined = self.drill_settings.checks
         if missing := [name for name in self.names if name not in defined]:
             yield f"the check {', '.join(missing)} is neither built in nor in clusters.{cluster}.drills.checks"
         in_sandbox = {name for stage in self.scenario.stages for name in self.list_in_sandbox(stage)}
@@ -145,10 +149,11 @@ def judge_watched_checks(
         return
     for name, why in watched.unrun:
         yield Check(name_check(name, "all the time"), "it can run", why, passed=False)
+    passed_before = checks.list_before()
     unexplained = {
         gap.surface: gap.why
         for gap in watched.gaps
-        if gap.surface in checks.list_before() and not any(is_noticed_in(gap, each) for each in stage_times.values())
+        if gap.surface in passed_before and not any(is_noticed_in(gap, each) for each in stage_times.values())
     }
     for name, why in unexplained.items():
         yield Check(name_check(name, "without a fault"), "it never fails", why, passed=False)

@@ -11,6 +11,7 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, model_validator
 
+from quorate.common.quantities import DAY_S
 from quorate.inventory.fields import (
     AbsolutePath,
     Duration,
@@ -30,7 +31,6 @@ MONTH_NAMES = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "o
 DAY_NAMES = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 FIELD_PART = re.compile(r"(\*|[a-z0-9]+)(?:-([a-z0-9]+))?(?:/([0-9]+))?")
 GAP_SEARCH_DATES = (date(2024, 1, 1), date(2034, 1, 1))  # has three leap days, so that every possible date occurs
-DAY_S = 86400
 
 
 @dataclass(frozen=True, slots=True)

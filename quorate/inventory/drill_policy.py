@@ -1,4 +1,4 @@
-"""Whether a cluster may be drilled, how often it must be, and the checks with which its users judge a drill."""
+"""The drill policy says whether a cluster may be drilled, how often it must be, and which checks judge a drill."""
 
 from typing import Annotated, Literal, Self, get_args
 from urllib.parse import urlsplit

@@ -62,7 +62,14 @@ def expand_tokens(text: str, names: Mapping[str, str]) -> str:
 ProxyCommand = Annotated[str, AfterValidator(check_proxy_command)]
 
 
-# Machines: how to reach them and what runs on them.
+# The addresses of machines, and the models of their SSH settings and processes.
+
+LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
+ANY_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
+
+
+def bracket_ipv6(host: str) -> str:
+    return f"[{host}]" if ":" in host else host
 
 
 def is_loopback_host(host: str) -> bool:

@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from difflib import get_close_matches
-from functools import cache
 from typing import Any, get_args, get_origin
 
 from pydantic import BaseModel, ValidationError
@@ -167,7 +166,7 @@ Place = tuple[str, ...]
 
 def suggest_field(model: type[BaseModel], path: FieldPath) -> str:
     """Return advice for the unknown field at `path`. It has only names of the model, never text of the file."""
-    fields_by_place = map_fields(model)
+    fields_by_place = dict(walk_fields(model, ()))
     here = next(
         (place for place in fields_by_place if count_shared_keys(place, path) == len(place) == len(path) - 1), None
     )
@@ -201,12 +200,6 @@ def count_shared_keys(place: Place, path: FieldPath) -> int:
 
 def describe_place(place: Place) -> str:
     return f"under `{'.'.join(place)}`" if place else "at the top of the file, without indentation"
-
-
-@cache
-def map_fields(model: type[BaseModel]) -> dict[Place, tuple[str, ...]]:
-    """Return the names of the fields at each place of a file."""
-    return dict(walk_fields(model, ()))
 
 
 def walk_fields(annotation: Any, place: Place) -> Iterator[tuple[Place, tuple[str, ...]]]:

@@ -9,6 +9,7 @@ import yaml
 from quorate.common.protobuf import read_protobuf_message
 from quorate.common.yaml_reader import check_limits
 
+ENCRYPTION_FLAG = "encryption-provider-config"
 LOCAL_PROVIDERS = ("aescbc", "aesgcm", "secretbox")  # their keys are in the configuration
 KMS, IDENTITY = "kms", "identity"
 ENVELOPE_HEAD = re.compile(rf"k8s:enc:({'|'.join((*LOCAL_PROVIDERS, KMS))}):(v\d+):([^:]*):".encode())

@@ -54,7 +54,7 @@ def set_etcd_image(text: str, image: str) -> str:
 # Read from kubeadm's ClusterConfiguration how a node joins, and which members the API servers list.
 
 CERTIFICATES_DIR = "/etc/kubernetes/pki"
-SERVERS_FLAG = "etcd-servers"
+ETCD_SERVERS_FLAG = "etcd-servers"
 MAPPING_VERSIONS = ("v1beta2", "v1beta3")  # their `extraArgs` are a mapping
 
 
@@ -77,7 +77,7 @@ def read_etcd_server_names(text: str) -> tuple[str, ...]:
 
 def read_etcd_servers(text: str) -> tuple[str, ...]:
     """Return the list that kubeadm gives to API servers; none if each asks only the member beside it."""
-    listed = parse_extra_args(parse_config(text).get("apiServer") or {}).get(SERVERS_FLAG)
+    listed = parse_extra_args(parse_config(text).get("apiServer") or {}).get(ETCD_SERVERS_FLAG)
     return tuple(listed.split(",")) if listed else read_external_endpoints(text)
 
 
@@ -86,10 +86,10 @@ def set_etcd_servers(text: str, urls: tuple[str, ...]) -> str:
     config = parse_config(set_external_endpoints(text, urls) if read_external_endpoints(text) else text)
     arguments = (config.get("apiServer") or {}).get("extraArgs") or ()
     if isinstance(arguments, dict):
-        arguments.update({SERVERS_FLAG: ",".join(urls)} if SERVERS_FLAG in arguments else {})
+        arguments.update({ETCD_SERVERS_FLAG: ",".join(urls)} if ETCD_SERVERS_FLAG in arguments else {})
     else:
         for each in arguments:
-            each.update({"value": ",".join(urls)} if each.get("name") == SERVERS_FLAG else {})
+            each.update({"value": ",".join(urls)} if each.get("name") == ETCD_SERVERS_FLAG else {})
     return yaml.safe_dump(config)
 
 

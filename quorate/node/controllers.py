@@ -9,6 +9,7 @@ from quorate.common.converge import RemainingActs
 from quorate.inventory.models import Cluster
 from quorate.node.facts.effective_flags import is_same_value, parse_arguments
 from quorate.node.facts.probe import NodeState, Probe, UnitState
+from quorate.node.facts.static_pods import SYSTEM_NAMESPACE
 from quorate.node.supervision.process_restart import ETCD_GRACE_S
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.node.supervision.systemd import FENCE_DIRECTORY
@@ -155,7 +156,6 @@ class ControllerHold:
 # Which lease a controller takes, by its flags: with `--leader-elect=false` it takes none.
 
 LEASE_CONTROLLERS = frozenset({"kube-controller-manager", "kube-scheduler"})
-LEASE_NAMESPACE = "kube-system"
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,8 +189,8 @@ def parse_leader_election(role: str, flags: dict[str, str]) -> LeaderElection | 
     if is_same_value(flags.get("leader-elect", "true"), "false"):
         return LeaderElection(role)
     name = flags.get("leader-elect-resource-name", role)
-    namespace = flags.get("leader-elect-resource-namespace", LEASE_NAMESPACE)
-    lease, certain = name if namespace == LEASE_NAMESPACE else f"{namespace}/{name}", "config" not in flags
+    namespace = flags.get("leader-elect-resource-namespace", SYSTEM_NAMESPACE)
+    lease, certain = name if namespace == SYSTEM_NAMESPACE else f"{namespace}/{name}", "config" not in flags
     return None if lease == role and certain else LeaderElection(role, lease, certain)
 
 

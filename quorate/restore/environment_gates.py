@@ -22,6 +22,7 @@ from quorate.etcd.defragmentation import parse_quota_flag
 from quorate.etcd.membership import find_member_row
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.kubernetes.encryption import ENCRYPTION_FLAG
 from quorate.node.data.free_space import RESERVE_BYTES, WAL_BYTES, compute_staging_bytes, format_mib
 from quorate.node.facts.certificates import Certificate, normalize_address
 from quorate.node.facts.diagnostics import NodeDiagnostics
@@ -39,7 +40,6 @@ CERTIFICATE_DAYS_MIN = 7.0
 RESTORE_CERTIFICATE_DAYS_MIN = 0.5  # time for a restore and for renewing the certificate afterwards
 CLOCK_SKEW_S_MAX = 30.0
 QUOTA_PART_MAX = 0.8
-ENCRYPTION_FLAG = "encryption-provider-config"
 
 
 def check_certificates(cluster: Cluster, seen: ClusterState) -> str:
@@ -177,7 +177,7 @@ def list_key_differences(seen: ClusterState, flags: tuple[str, ...]) -> Iterator
                 f"{name} has no {path}, which is set in --{flag}" for path in list_missing_key_files(signs, flag)
             )
         whole = {
-            name: collect_key_hashes(signs, flag)
+            name: frozenset(key.sha256 for key in signs.keys if key.flag == flag)
             for name, signs in serving.items()
             if not list_missing_key_files(signs, flag)
         }
@@ -187,10 +187,6 @@ def list_key_differences(seen: ClusterState, flags: tuple[str, ...]) -> Iterator
 
 def list_missing_key_files(signs: NodeDiagnostics, flag: str) -> tuple[str, ...]:
     return tuple(key.path for key in signs.keys if key.flag == flag and not key.sha256)
-
-
-def collect_key_hashes(signs: NodeDiagnostics, flag: str) -> frozenset[str]:
-    return frozenset(key.sha256 for key in signs.keys if key.flag == flag)
 
 
 def describe_equal_nodes(whole: Mapping[str, frozenset[str]]) -> str:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from quorate.backup.catalogue import Manifest
 from quorate.common.converge import Receipt
 from quorate.common.link import Link
+from quorate.common.quantities import GIB
 from quorate.engine.approved_plan import Step
 from quorate.engine.plan import Plan, TimeEstimate
 from quorate.engine.step_results import ApiVerification, Delivery, EtcdVerification, KeyListing, Leftover, NodeRelease
@@ -147,7 +148,6 @@ def close_loss_account(plan: Plan, receipts: Mapping[str, Sequence[Receipt]]) ->
 
 # Estimate the time of each step of a restore, from the size of the data and the measured links.
 
-GIB = 1 << 30
 USUAL_COMPRESSION = 0.25  # of a database, if no backup shows it
 PROGRAM_COMPRESSION = 0.45
 

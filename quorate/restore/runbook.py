@@ -33,6 +33,7 @@ from quorate.cluster.state import Absences, ClusterState
 from quorate.common.advice import advise
 from quorate.common.errors import BadInput, NoAnswer, Refusal, Unreachable
 from quorate.common.operation_ids import format_member_data_id
+from quorate.common.quantities import GIB
 from quorate.common.times import format_utc_time
 from quorate.continuous.log_moments import describe_moment_in_utc
 from quorate.engine.approved_plan import ApprovedPlan, BundleRef, NodePlan, SnapshotRef, Step
@@ -88,8 +89,6 @@ from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_ol
 from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.sources import FileSource, build_file_manifest, choose_kept_data, describe_kept_data_losses
 from quorate.runbooks.table import get_runbook
-
-GIB = 2**30
 
 # Steps that other runbooks use too.
 CLAIM_STEP = Step("claim", "Claim every node", "nodes.claim", undo="nodes.release", patience_s=30)

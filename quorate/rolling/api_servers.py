@@ -5,15 +5,14 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
-from quorate.inventory.machines import Member
+from quorate.inventory.machines import LOOPBACK_HOSTS, Member
+from quorate.kubernetes.kubeadm import ETCD_SERVERS_FLAG
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.firewall.api_drain import ApiDrain
-from quorate.node.flags.etcd_servers_flag import ETCD_SERVERS_FLAG, get_etcd_servers
+from quorate.node.flags.etcd_servers_flag import get_etcd_servers
 from quorate.node.flags.flag_edit import SettingsEdit, plan_edit
 from quorate.node.process_setup import OVERRIDES_FLAG
 from quorate.rolling.rolling_gates import RollingContext
-
-LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,13 +12,14 @@ from quorate.cluster.history import find_impostor_evidence
 from quorate.cluster.late_answers import explain_timed_out_reads
 from quorate.cluster.state import ClusterState
 from quorate.common.errors import NoAnswer
+from quorate.common.quantities import DAY_S
 from quorate.common.times import format_utc_time
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids
 from quorate.engine.operation import OperationRequest
 from quorate.etcd.members import EtcdStatus, compute_quorum
+from quorate.inventory.machines import LOOPBACK_HOSTS
 from quorate.node.facts.certificates import (
     CLOCK_ALLOWANCE_S,
-    DAY_S,
     EXPIRY_NOTICE_DAYS,
     Certificate,
     choose_lifetime_s,
@@ -28,7 +29,7 @@ from quorate.node.facts.certificates import (
 )
 from quorate.node.supervision.log_errors import find_last_end, reports_damage
 from quorate.node.supervision.supervised_processes import get_etcd_process, may_any_be_from_kubeadm
-from quorate.node.tls.leaf_files import LOOPBACK_HOSTS, LeafCertificate, NodeLeaves, OtherEtcd
+from quorate.node.tls.leaf_files import LeafCertificate, NodeLeaves, OtherEtcd
 from quorate.node.tls.leaf_renewal import AuthorityKey
 
 # When each certificate of a rotation ends before and afterwards, and which certificates stay as they are.

@@ -9,7 +9,8 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import MembershipOptions
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row
-from quorate.inventory.machines import Member
+from quorate.inventory.distributions import API_PORT
+from quorate.inventory.machines import LOOPBACK_HOSTS, Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts.effective_flags import is_same_value
 from quorate.node.facts.probe import UnitState
@@ -23,7 +24,6 @@ from quorate.node.flags.unknown_flags import (
     mask_flag_value,
 )
 from quorate.node.join.kubeadm_join import (
-    API_PORT,
     PATCHES_DIR,
     JoinForecast,
     JoinSettings,
@@ -38,7 +38,7 @@ from quorate.node.speed_test import RoundTrips
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.ports import KubeNode
 from quorate.restore.replace_gates import ReplaceContext
-from quorate.rolling.api_servers import LOOPBACK_HOSTS, ApiProcess, find_owners, get_host, list_api_processes
+from quorate.rolling.api_servers import ApiProcess, find_owners, get_host, list_api_processes
 from quorate.rolling.rolling_gates import RollingContext
 
 

@@ -7,7 +7,7 @@ from quorate.common.quantities import join_first
 from quorate.engine.gates import GateRule, GateTable, Override, omit_gates
 from quorate.etcd.members import get_minor_version, parse_vendor_version
 from quorate.etcd.membership import describe_deciding_zones
-from quorate.inventory.machines import Member
+from quorate.inventory.machines import LOOPBACK_HOSTS, Member
 from quorate.kubernetes.kubeadm import (
     read_endpoint,
     read_etcd_arguments,
@@ -24,13 +24,7 @@ from quorate.restore import replace_gates
 from quorate.restore.environment_gates import build_mount_gate, check_unknown_clients
 from quorate.restore.gates import list_inventory_differences
 from quorate.restore.replace_gates import ReplaceContext
-from quorate.rolling.api_servers import (
-    LOOPBACK_HOSTS,
-    check_api_servers_listed,
-    find_owner,
-    get_host,
-    list_override_urls,
-)
+from quorate.rolling.api_servers import check_api_servers_listed, find_owner, get_host, list_override_urls
 from quorate.rolling.membership_context import DIFFERS_GATE, MembershipContext, get_address
 from quorate.rolling.preflight import SpeedFigure, format_ms, read_timing
 from quorate.rolling.rolling_gates import CHANGE_GATES, check_nodes_reachable, describe_silent_members

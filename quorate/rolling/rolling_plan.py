@@ -9,11 +9,11 @@ from quorate.engine.gates import GateRule, Override
 from quorate.engine.plan import Gate, Plan, split_gates
 from quorate.engine.step_input import ClusterStepInput
 from quorate.etcd.members import EtcdTarget
+from quorate.inventory.distributions import API_PORT
 from quorate.inventory.machines import ApiServer, Component, Member
 from quorate.node.facts.processes import API_SERVER_PROGRAM, ETCD_PROGRAM
 from quorate.node.facts.running_services import NODE_GRACE_S
 from quorate.node.firewall.client_firewall import ClientFirewall
-from quorate.node.join.kubeadm_join import API_PORT
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, get_process
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import build_node

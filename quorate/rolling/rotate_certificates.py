@@ -12,6 +12,7 @@ from quorate.backup.catalogue import find_newest_backup
 from quorate.cluster.outage_causes import list_control_plane_certificates
 from quorate.cluster.state import ClusterState
 from quorate.common.errors import Refusal
+from quorate.common.quantities import DAY_S
 from quorate.common.times import format_utc_time
 from quorate.engine.approved_plan import NodePlan, Step
 from quorate.engine.gates import list_gates
@@ -20,7 +21,7 @@ from quorate.engine.plan import Plan, split_gates
 from quorate.engine.procedure import Procedure
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.facts.certificates import DAY_S, Certificate
+from quorate.node.facts.certificates import Certificate
 from quorate.node.supervision.supervised_processes import may_any_be_from_kubeadm
 from quorate.node.tls.leaf_files import PEER, PEER_CLIENT, SERVER, LeafCertificate, NodeLeaves
 from quorate.node.tls.leaf_renewal import AuthorityKey, LeafRenewal

@@ -19,7 +19,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.procedure import Procedure
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row
-from quorate.inventory.machines import Member
+from quorate.inventory.machines import ANY_HOSTS, LOOPBACK_HOSTS, Member
 from quorate.kubernetes.kubeadm import read_external_endpoints
 from quorate.node.facts.certificates import normalize_address
 from quorate.node.facts.processes import ETCD_PROGRAM
@@ -28,7 +28,7 @@ from quorate.node.speed_test import RoundTrips
 from quorate.node.supervision.supervised_processes import get_etcd_process
 from quorate.node.tls.leaf_files import PEER, SERVER, list_leaf_places
 from quorate.restore.environment_gates import check_unknown_clients
-from quorate.rolling.api_servers import LOOPBACK_HOSTS, check_api_servers_listed, get_host, list_api_processes
+from quorate.rolling.api_servers import check_api_servers_listed, get_host, list_api_processes
 from quorate.rolling.certificate_gates import RotationContext, announce_earlier_ends
 from quorate.rolling.rolling_gates import (
     RESTART_GATES,
@@ -51,7 +51,6 @@ from quorate.runbooks.table import get_runbook
 
 # The gates of `update-member`, and the URLs at which a member listens on its way to another address.
 
-ANY_HOSTS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
 LISTEN_DEFAULTS = {"listen-peer-urls": "http://localhost:2380", "listen-client-urls": "http://localhost:2379"}
 FURTHER_LISTEN_FLAGS = ("listen-metrics-urls", "listen-client-http-urls")  # etcd exits if it cannot bind these too
 

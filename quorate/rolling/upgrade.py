@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 
 from quorate.cluster.comparison.observations import Kind
-from quorate.cluster.comparison.regressions import Announcement
+from quorate.cluster.comparison.regressions import EDIT_RECORD, Announcement
 from quorate.common.errors import Refusal
 from quorate.common.quantities import format_age
 from quorate.engine.approved_plan import Step, StepDetail, assign_step
@@ -32,7 +32,7 @@ from quorate.rolling.rolling_plan import (
     build_member_plan,
     build_rolling_plan,
 )
-from quorate.rolling.upgrade_gates import UNPIN_COMMAND, UPGRADE_GATES, UpgradeContext, describe_pin
+from quorate.rolling.upgrade_gates import UPGRADE_GATES, UpgradeContext, describe_pin
 from quorate.runbooks.table import get_runbook
 
 EQUIP_STEP = Step(
@@ -212,7 +212,7 @@ def list_followups(case: UpgradeContext) -> Iterator[str]:
         yield f"install etcd {case.target.version} in the sandbox as {settings.sandbox.etcd}: proofs need it"
     if is_recorded_for_kubeadm(case):
         pin = describe_pin(case.kubeadm_config, get_image_tag(case.get_images(case.changing[0])[1]))
-        yield f"{pin}. Remove it before an upgrade of Kubernetes that brings a newer etcd: `{UNPIN_COMMAND}`"
+        yield f"{pin}. Remove it before an upgrade of Kubernetes that brings a newer etcd: `{EDIT_RECORD}`"
     if any(
         each.path.startswith("/usr/bin/") for name in case.changing for each in build_release(case, name).programs
     ):

@@ -161,7 +161,6 @@ class UpgradeContext(RollingContext):
 
 LAST_WITH_EXPERIMENTAL_FLAGS = 33  # minor versions of Kubernetes
 FIRST_WITH_ONLY_FEATURE_GATES = 36
-UNPIN_COMMAND = "kubectl -n kube-system edit configmap kubeadm-config"
 
 
 def explain_unstartable_etcd(kubernetes_minor: int, etcd_version: str) -> str:

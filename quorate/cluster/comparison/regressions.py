@@ -18,6 +18,7 @@ from quorate.cluster.comparison.observations import (
     parse_time,
 )
 from quorate.common.advice import NO_ADVICE, Advice, advise, decode_advice
+from quorate.common.quantities import MIB
 from quorate.common.times import format_utc_time
 from quorate.inventory.models import Cluster
 from quorate.node.facts.certificates import CLOCK_ALLOWANCE_S
@@ -181,7 +182,6 @@ def announce_certificate_end(node: str, path: str, *, old: float, new: float) ->
 
 # Describe what is worse after an operation, each with the command that mends it.
 
-MIB = 1 << 20
 EDIT_RECORD = "kubectl -n kube-system edit configmap kubeadm-config"
 PROCESS_KINDS = (Kind.UNIT, Kind.STATIC_POD, Kind.POD, Kind.FILE_USER)
 

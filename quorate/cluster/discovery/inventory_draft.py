@@ -28,12 +28,10 @@ from quorate.cluster.discovery.etcd_settings import (
 )
 from quorate.cluster.discovery.node_survey import (
     LOCAL_ETCD_URL,
-    LOOPBACK_HOSTS,
     USUAL_MEMBER_COUNT,
     WILDCARD_HOSTS,
     MemberRoster,
     VisitedNode,
-    bracket_ipv6,
     build_roster,
     find_distribution,
     find_installation,
@@ -46,7 +44,7 @@ from quorate.common.advice import advise
 from quorate.common.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.inventory.distributions import API_PORT, Distribution, describe_distribution_support
-from quorate.inventory.machines import OwnSsh, Ssh
+from quorate.inventory.machines import LOOPBACK_HOSTS, OwnSsh, Ssh, bracket_ipv6
 from quorate.inventory.writer import InventoryEntry, build_entry
 from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, ETCD_PROGRAM
 

@@ -12,6 +12,8 @@ from quorate.common.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
+from quorate.inventory.machines import LOOPBACK_HOSTS, bracket_ipv6
+from quorate.kubernetes.kubeadm import CERTIFICATES_DIR
 from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX, parse_arguments
 from quorate.node.facts.etcd_settings import CLIENT_SIDE, PEER_SIDE, get_tls_setting
 from quorate.node.facts.probe import NodeState, Probe, UnitState
@@ -19,17 +21,19 @@ from quorate.node.facts.processes import API_SERVER_PROGRAM, CLUSTER_PROGRAMS, E
 from quorate.node.facts.unit_command import is_program
 from quorate.node.supervision.supervised_processes import build_process_probe
 
-KUBE_PKI = "/etc/kubernetes/pki"
 ADMIN_KUBECONFIG = "/etc/kubernetes/admin.conf"
 KUBEADM_CREDENTIALS = (
-    (f"{KUBE_PKI}/etcd/ca.crt", f"{KUBE_PKI}/apiserver-etcd-client.crt", f"{KUBE_PKI}/apiserver-etcd-client.key"),
     (
-        f"{KUBE_PKI}/etcd/ca.crt",
-        f"{KUBE_PKI}/etcd/healthcheck-client.crt",
-        f"{KUBE_PKI}/etcd/healthcheck-client.key",
+        f"{CERTIFICATES_DIR}/etcd/ca.crt",
+        f"{CERTIFICATES_DIR}/apiserver-etcd-client.crt",
+        f"{CERTIFICATES_DIR}/apiserver-etcd-client.key",
+    ),
+    (
+        f"{CERTIFICATES_DIR}/etcd/ca.crt",
+        f"{CERTIFICATES_DIR}/etcd/healthcheck-client.crt",
+        f"{CERTIFICATES_DIR}/etcd/healthcheck-client.key",
     ),
 )
-LOOPBACK_HOSTS = {"127.0.0.1", "::1", "localhost"}
 WILDCARD_HOSTS = {*WILDCARD_ADDRESSES, ""}
 CLIENT_PORT, PEER_PORT = 2379, 2380
 USUAL_MEMBER_COUNT = 3
@@ -274,10 +278,6 @@ def replace_wildcard_host(url: str, host: str) -> str:
     """Replace a wildcard address in a URL by the node's known host."""
     parts = urlsplit(url)
     return f"{parts.scheme}://{bracket_ipv6(host)}:{parts.port}" if (parts.hostname or "") in WILDCARD_HOSTS else url
-
-
-def bracket_ipv6(host: str) -> str:
-    return f"[{host}]" if ":" in host else host
 
 
 def split_url_list(text: str) -> tuple[str, ...]:

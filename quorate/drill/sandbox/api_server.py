@@ -26,6 +26,7 @@ from quorate.drill.sandbox.etcd_server import (
 )
 from quorate.etcd.database.bbolt import OTHER_PREFIXES
 from quorate.etcd.members import get_minor_version, parse_vendor_version
+from quorate.kubernetes.encryption import ENCRYPTION_FLAG
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.facts.processes import NodeProcess
@@ -43,7 +44,6 @@ ANSWER_BYTES_MAX = 1 << 30  # a page of the largest Secrets has 700 MiB
 COUNTED_KINDS = ("namespaces", "secrets")
 PREFIX_FLAG, DEFAULT_PREFIX = "etcd-prefix", "/registry"
 SIGNING_KEY_FLAG, PUBLIC_KEY_FLAG = "service-account-signing-key-file", "service-account-key-file"
-ENCRYPTION_FLAG = "encryption-provider-config"
 KEY_FLAGS = (ENCRYPTION_FLAG, PUBLIC_KEY_FLAG, SIGNING_KEY_FLAG)
 DEFAULT_API_FLAGS = {"service-account-issuer": "https://kubernetes.default.svc"}
 # These say which kinds and fields exist. Another version of the program may not know their values.

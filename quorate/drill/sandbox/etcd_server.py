@@ -10,11 +10,12 @@ from enum import StrEnum
 from quorate.common.advice import advise
 from quorate.common.converge import RemainingActs, Wait
 from quorate.common.errors import CommandFailed, Refusal
+from quorate.common.quantities import MIB
 from quorate.etcd.members import HashKV, get_minor_version, parse_vendor_version
 from quorate.inventory.machines import Sandbox
 from quorate.inventory.models import Cluster
 from quorate.node.data.data_directory import NodeClaim
-from quorate.node.data.free_space import MIB, SAME_HASH_SCRIPT, IncomingFile, compute_staging_bytes
+from quorate.node.data.free_space import SAME_HASH_SCRIPT, IncomingFile, compute_staging_bytes
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.node.programs.temporary_etcd import build_unit_start
 from quorate.remote.command import NO_LOGIN, Command, Node, format_root_ssh, quote_script

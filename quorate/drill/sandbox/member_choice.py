@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from quorate.common.advice import advise
 from quorate.common.errors import NoAnswer, Refusal
+from quorate.common.quantities import MIB
 from quorate.drill.sandbox.etcd_server import MemberLimits, WriteLimit, find_write_limit
 from quorate.etcd.latencies import DiskStats, compute_mean_fsync_s, has_enough_fsyncs, is_disk_slow
 from quorate.etcd.members import EtcdStatus, EtcdTarget, MemberStatuses
@@ -13,7 +14,7 @@ from quorate.etcd.membership import (
     find_leader,
     find_spare_problem,
 )
-from quorate.node.data.free_space import MIB, compute_staging_bytes, format_mib
+from quorate.node.data.free_space import compute_staging_bytes, format_mib
 from quorate.remote.command import Command, Node
 from quorate.remote.guard import parse_claim_holder
 from quorate.remote.output import contain_bad_output

@@ -3,13 +3,13 @@
 from dataclasses import dataclass
 
 from quorate.common.errors import NoSpace
+from quorate.common.quantities import MIB
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.remote.command import Command
 
 # Free space on a node's disk: what staging needs, and the reserve for the etcd that still runs there.
 # A disk can fill up at any time, so the room is tested in a gate, in the step's look, and in the call that writes.
 
-MIB = 2**20
 WAL_BYTES = 64 * MIB  # a WAL starts with a file of full size
 RESERVE_BYTES = 2 * WAL_BYTES  # for the running etcd: the next two files of its WAL
 

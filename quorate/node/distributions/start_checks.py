@@ -15,6 +15,7 @@ from quorate.common.protobuf import read_protobuf_fields
 from quorate.etcd.database.last_revision import ReadAt
 from quorate.etcd.database.records import decode_key_value, decode_record_name
 from quorate.etcd.database.tree_reader import TreeReader
+from quorate.kubernetes.stored_objects import PROTOBUF_PREFIX
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES, DifferingFiles
 from quorate.node.distributions.server_settings import ServerSettings
 from quorate.node.distributions.server_state import (
@@ -27,7 +28,6 @@ from quorate.node.distributions.server_state import (
 # Read a Node as an API server stores it in etcd. The field numbers are those of k8s.io/api/core/v1.
 
 NODES_PREFIX = b"/registry/minions/"
-PROTOBUF_MAGIC = b"k8s\0"
 ETCD_ROLE, CONTROL_PLANE_ROLE = "node-role.kubernetes.io/etcd", "node-role.kubernetes.io/control-plane"
 ENVELOPE_OBJECT = 2
 NODE_METADATA, NODE_STATUS = 1, 3
@@ -48,9 +48,9 @@ class StoredNode:
 
 def parse_stored_node(key: bytes, value: bytes) -> StoredNode | None:
     """Parse a Node; None if it is stored encrypted or in another format."""
-    if not value.startswith(PROTOBUF_MAGIC):
+    if not value.startswith(PROTOBUF_PREFIX):
         return None
-    node = read_inner_message(read_message_fields(value.removeprefix(PROTOBUF_MAGIC)), ENVELOPE_OBJECT)
+    node = read_inner_message(read_message_fields(value.removeprefix(PROTOBUF_PREFIX)), ENVELOPE_OBJECT)
     metadata, status = read_inner_message(node, NODE_METADATA), read_inner_message(node, NODE_STATUS)
     return StoredNode(
         name=key.removeprefix(NODES_PREFIX).decode(errors="replace"),

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-DAY_S = 86400.0
+from quorate.common.quantities import DAY_S
+
 CLIENT_EXPIRED = (
     ", which expired on "  # after the name of Quorate's certificate, in the error of a refused connection
 )

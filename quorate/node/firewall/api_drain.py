@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from math import ceil
 from urllib.parse import urlsplit
 
+from quorate.inventory.machines import bracket_ipv6
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.firewall.block_removed import get_address_family
 from quorate.node.firewall.client_firewall import NFT_PATH
@@ -42,10 +43,6 @@ class ApiConnection:
     port: int
     pid: int
 
-    @property
-    def member_endpoint(self) -> str:
-        return f"[{self.address}]:{self.port}" if ":" in self.address else f"{self.address}:{self.port}"
-
 
 def build_connection_listing(urls: Iterable[str]) -> Command:
     """List the node's connections to these URLs. `ss` resolves host names there, as the API server does."""
@@ -74,7 +71,7 @@ def build_drain(connections: Collection[ApiConnection], limit_s: float) -> tuple
         format_refusal(f"member{number}", *endpoint, limit_s) for number, endpoint in enumerate(endpoints)
     )
     sockets = " or ".join(f"sport = :{port}" for port in sorted(each.local_port for each in connections))
-    targets = " or ".join(sorted({f"dst {each.member_endpoint}" for each in connections}))
+    targets = " or ".join(sorted({f"dst {bracket_ipv6(each.address)}:{each.port}" for each in connections}))
     return (
         Command((NFT_PATH, "-f", "-"), stdin=f"{REMOVE_TABLE}table {DRAIN_TABLE} {{\n{refusals}}}\n"),
         Command(("ss", "-HtnK", "state", "established", f"( {targets} ) and ( {sockets} )")),

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from quorate.common.converge import RemainingActs
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
+from quorate.kubernetes.kubeadm import ETCD_SERVERS_FLAG
 from quorate.node.facts.effective_flags import parse_arguments
 from quorate.node.facts.file_listing import TextSearch
 from quorate.node.facts.probe import NodeState, Probe, UnitState
@@ -19,8 +20,6 @@ from quorate.node.supervision.supervised_processes import get_process
 from quorate.node.supervision.systemd import RELOAD_COMMAND
 from quorate.remote.command import Command
 from quorate.remote.disk_sync import format_replacement
-
-ETCD_SERVERS_FLAG = "etcd-servers"
 
 
 def list_url_searches(settings: Cluster, gone: tuple[Member, ...]) -> tuple[TextSearch, ...]:

@@ -12,6 +12,7 @@ from quorate.common.converge import RemainingActs, Wait
 from quorate.common.errors import CommandFailed, DidNotConverge
 from quorate.etcd.members import ListedMember
 from quorate.etcd.membership import find_member_row
+from quorate.inventory.distributions import API_PORT
 from quorate.kubernetes.kubeadm import parse_config, read_certificates_dir
 from quorate.kubernetes.taints import parse_taint
 from quorate.node.facts.certificates import normalize_address
@@ -197,7 +198,6 @@ def build_node_deletion(name: str) -> Command:
 
 # The settings that kubeadm keeps on each node, not in its ConfigMap. A new node gets those of the present ones.
 
-API_PORT = 6443
 PATCHES_DIR = "/etc/kubernetes/patches"  # kubeadm does not record the directory; this is the usual one
 RUNTIME_FLAG = "container-runtime-endpoint"
 # kubeadm writes these by itself.

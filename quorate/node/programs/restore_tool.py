@@ -11,9 +11,10 @@ from pathlib import PurePosixPath
 from quorate.common.advice import Advice, advise
 from quorate.common.converge import RemainingActs
 from quorate.common.errors import CommandFailed, Refusal
+from quorate.common.quantities import MIB
 from quorate.etcd.members import get_minor_version, parse_version
 from quorate.inventory.machines import EtcdSettings
-from quorate.node.data.free_space import MIB, RESERVE_BYTES, IncomingFile, build_space_check
+from quorate.node.data.free_space import RESERVE_BYTES, IncomingFile, build_space_check
 from quorate.node.facts.needed_programs import StoredTool
 from quorate.node.facts.probe import NodeState, Probe, UnitState
 from quorate.remote.command import Command

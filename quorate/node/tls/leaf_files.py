@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
 from quorate.etcd.members import EtcdTarget
+from quorate.inventory.machines import LOOPBACK_HOSTS
 from quorate.inventory.models import Cluster
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.etcd_settings import CLIENT_SIDE, PEER_SIDE, get_tls_setting
@@ -23,7 +24,6 @@ from quorate.remote.output import contain_bad_output
 
 # Other processes of a node that use the member's certificates; above all a second etcd, such as one for events.
 
-LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 ETCDCTL_PREFIX = "ETCDCTL_"
 
 

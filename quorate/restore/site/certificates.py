@@ -10,8 +10,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from quorate.backup.bundle import is_ca_key
+from quorate.common.quantities import DAY_S
 from quorate.engine.approved_plan import SiteMachine, SiteMove
-from quorate.node.facts.certificates import DAY_S, Certificate
+from quorate.node.facts.certificates import Certificate
 from quorate.ports import CertificateIssuer, Certificates
 from quorate.restore.site.bundle_contents import BundleContents
 

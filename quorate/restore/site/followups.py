@@ -10,6 +10,7 @@ from quorate.common.advice import advise
 from quorate.common.errors import BadInput
 from quorate.engine.approved_plan import NodePlan
 from quorate.inventory.distributions import API_PORT
+from quorate.inventory.machines import bracket_ipv6
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.kubernetes.kubeconfig import find_server_url
@@ -220,7 +221,7 @@ def list_shared_tls_urls(servers: Sequence[ServerSettings]) -> Iterator[str]:
     first, *others = ([name.strip() for item in each.tls_names for name in item.split(",")] for each in servers)
     for address in first:
         if normalize_address(address) and all(address in names for names in others):
-            yield f"https://[{address}]:{API_PORT}" if ":" in address else f"https://{address}:{API_PORT}"
+            yield f"https://{bracket_ipv6(address)}:{API_PORT}"
 
 
 def parse_endpoint_address(url: str) -> str:

@@ -10,6 +10,7 @@ from quorate.cluster.state import ClusterState
 from quorate.engine.approved_plan import SiteMachine, SiteMove
 from quorate.engine.gates import GateRule, GateTable, Override, list_gate_ids, list_gates
 from quorate.engine.plan import Gate
+from quorate.inventory.machines import ANY_HOSTS
 from quorate.inventory.models import Cluster
 from quorate.inventory.same_cluster import is_loopback
 from quorate.kubernetes.encryption import StorageKey, parse_encryption_config
@@ -31,7 +32,6 @@ from quorate.restore.site.server_files import KEY_DIRECTORIES, get_peer_host, li
 OWN_ADDRESS_SETTINGS = ("node-ip", "bind-address")
 # These may name an address in front of the machine, which it does not have itself.
 OUTER_ADDRESS_SETTINGS = ("node-external-ip", "advertise-address")
-ANY_ADDRESS = frozenset({"0.0.0.0", "::"})  # noqa: S104 - only compared
 MINOR_VERSION = re.compile(r"\bv(\d+\.\d+)\.")
 
 
@@ -57,7 +57,7 @@ def list_server_misfits(settings: ServerSettings, own: SiteMachine, move: SiteMo
 def list_foreign_settings(settings: ServerSettings, own: SiteMachine, addresses: Collection[str]) -> Iterator[str]:
     """List the addresses in the settings that the machine does not have."""
     for name in (*OWN_ADDRESS_SETTINGS, *OUTER_ADDRESS_SETTINGS):
-        allowed_addresses = {*addresses, *ANY_ADDRESS, *(own.hosts if name in OUTER_ADDRESS_SETTINGS else ())}
+        allowed_addresses = {*addresses, *ANY_HOSTS, *(own.hosts if name in OUTER_ADDRESS_SETTINGS else ())}
         for address in filter(None, map(normalize_address, settings.get_value(name).replace(",", " ").split())):
             if address not in allowed_addresses:
                 yield f"{own.name} does not have the address {address}, which {settings.program} would get as {name}"

@@ -6,9 +6,8 @@ from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
-from quorate.cluster.discovery.node_survey import bracket_ipv6
 from quorate.inventory.distributions import API_PORT
-from quorate.inventory.machines import Member, is_loopback_url
+from quorate.inventory.machines import Member, bracket_ipv6, is_loopback_url
 from quorate.inventory.models import Cluster
 from quorate.node.facts.certificates import normalize_address
 from quorate.node.facts.processes import API_SERVER_PROGRAM

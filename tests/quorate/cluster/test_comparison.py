@@ -33,12 +33,13 @@ from quorate.cluster.comparison.regressions import (
     describe_difference,
     list_unknown_reasons,
 )
+from quorate.common.quantities import DAY_S
 from quorate.common.times import format_utc_time
 from quorate.engine.approved_plan import Step
 from quorate.engine.before_and_after import list_announcements
 from quorate.inventory.machines import Component, Kubernetes
 from quorate.kubernetes.kubeadm import RunningImages
-from quorate.node.facts.certificates import DAY_S, YEAR_S, Certificate
+from quorate.node.facts.certificates import YEAR_S, Certificate
 from quorate.node.facts.running_services import (
     FileUse,
     FileUser,

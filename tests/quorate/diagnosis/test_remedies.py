@@ -7,6 +7,7 @@ import pytest
 from pydantic import ValidationError
 
 from quorate.common.errors import NoAnswer
+from quorate.common.quantities import DAY_S
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedies import find_remedies
 from quorate.diagnosis.remedy_guards import REMEDY_GUARDS, RemedyContext, RemedyRun, Sighting
@@ -14,7 +15,7 @@ from quorate.diagnosis.rules import collect_advice, collect_findings
 from quorate.engine.gates import list_gates
 from quorate.engine.options import MemberOptions
 from quorate.inventory.policies import FaultKind, Remedies
-from quorate.node.facts.certificates import DAY_S, Certificate
+from quorate.node.facts.certificates import Certificate
 from quorate.rolling.start_member import plan_start
 from tests.support.backup.manifests import BACKUP_TIME
 from tests.support.cluster.cluster_states import NO_ANSWER

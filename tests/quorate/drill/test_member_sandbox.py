@@ -10,7 +10,7 @@ import pytest
 from quorate.admission.requests import admit_request
 from quorate.common.errors import BadInput, NoAnswer, Refusal
 from quorate.drill.prove import build_prove_request, build_reading_request
-from quorate.drill.sandbox.api_server import ENCRYPTION_FLAG, SandboxApiServer, find_node_process, read_node_keys
+from quorate.drill.sandbox.api_server import SandboxApiServer, find_node_process, read_node_keys
 from quorate.drill.sandbox.etcd_server import SLICE, MemberLimits
 from quorate.drill.sandbox.member_choice import (
     MemberPlacement,
@@ -23,6 +23,7 @@ from quorate.drill.sandbox.member_choice import (
 )
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.inventory.models import Cluster
+from quorate.kubernetes.encryption import ENCRYPTION_FLAG
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.processes import NodeProcess, NodePrograms, PodManifest
 from tests.support.daemon.edited_inventory import build_inventory

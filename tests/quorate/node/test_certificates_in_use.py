@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.common.quantities import DAY_S
 from quorate.diagnosis.certificates import diagnose_certificate_expiry
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.remedies import find_remedies
-from quorate.node.facts.certificates import DAY_S, Certificate, list_in_use
+from quorate.node.facts.certificates import Certificate, list_in_use
 from tests.support.backup.manifests import BACKUP_TIME
 from tests.support.rolling.rolling_states import observe, settings
 

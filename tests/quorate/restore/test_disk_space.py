@@ -8,10 +8,10 @@ import pytest
 
 from quorate.common.converge import RemainingActs, Wait
 from quorate.common.errors import CommandFailed, NoSpace
+from quorate.common.quantities import MIB
 from quorate.node.data import free_space
 from quorate.node.data.data_directory import DataDir
 from quorate.node.data.free_space import (
-    MIB,
     RESERVE_BYTES,
     build_copy_space_check,
     build_receive_command,

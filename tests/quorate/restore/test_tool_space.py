@@ -7,7 +7,8 @@ import pytest
 
 from quorate.cluster.data_source import MemberHoldings
 from quorate.common.errors import NoAnswer
-from quorate.node.data.free_space import MIB, RESERVE_BYTES
+from quorate.common.quantities import MIB
+from quorate.node.data.free_space import RESERVE_BYTES
 from quorate.node.facts.probe import NodeState
 from quorate.node.programs.restore_tool import PROGRAM_BYTES
 from quorate.restore.environment_gates import list_extra_space, list_tool_space

@@ -7,15 +7,9 @@ import pytest
 
 from quorate.cluster.state import ClusterState
 from quorate.common.errors import NoAnswer, Refusal
+from quorate.common.quantities import DAY_S
 from quorate.engine.plan import Plan
-from quorate.node.facts.certificates import (
-    DAY_S,
-    YEAR_S,
-    Certificate,
-    Validity,
-    choose_successor_validity,
-    choose_validity,
-)
+from quorate.node.facts.certificates import YEAR_S, Certificate, Validity, choose_successor_validity, choose_validity
 from quorate.node.facts.diagnostics import NodeDiagnostics
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tls.leaf_files import LeafCertificate, LeafPlace, NodeLeaves, list_leaf_places
