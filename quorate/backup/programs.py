@@ -21,7 +21,7 @@ from quorate.node.tar_archive import PackedFile
 from quorate.ports import KeySigner, ObjectStore
 from quorate.remote.command import Node
 
-# Programs that the store keeps for a cluster: etcd, its restore tool and kube-apiserver.
+# Programs from the cluster's images or from a release, for the sandbox and for nodes.
 #
 # A backup copies them from the cluster's images for the sandbox. `fetch-etcd` stores the etcd of a release, which a
 # node without its own gets too.

@@ -176,8 +176,7 @@ def format_kit_readme(kit: Kit, name: str) -> str:
 # Decide whether the backups have all that new machines need after the loss of every old one.
 #
 # New machines need certificates under the old authorities. K3s and RKE2 keep the authorities in the snapshot,
-# encrypted
-# with their token. Every other cluster keeps them only in files.
+# encrypted with their token. Every other cluster keeps them only in files.
 
 CA_KEY_CHOICES = "add `bundle: {ca_keys: true}` or `bundle: {ca_keys: false}` to `backup`"
 

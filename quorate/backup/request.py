@@ -1,4 +1,4 @@
-"""The input of a backup. Commands that start one import only this module."""
+"""The input of a backup, with the pods that supply its programs. Commands that start one import only this module."""
 
 from dataclasses import dataclass, field, replace
 
@@ -17,7 +17,7 @@ from quorate.node.supervision.supervised_processes import build_process_probe
 from quorate.remote.command import Node, build_node, list_member_nodes
 
 # The static pods whose images supply the programs of `programs.py`.
-# The request of a backup names them. They have their own file, so that a command sends it without the catalogue.
+# The request of a backup names them. They stand here, so that a command sends it without the catalogue.
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ def list_pod_sources(name: str, cluster: Cluster) -> tuple[PodSource, ...]:
     )
 
 
-# The input of a backup.
+# The request, and how it is built from the inventory.
 
 FIRST_STORE = "the first store"  # in a request of a version that did not name it
 NO_RECIPIENTS = (

@@ -17,8 +17,7 @@ from quorate.ports import KeySigner, ObjectStore, SignatureVerifier, StoredObjec
 # Check the signatures of the marks that could lead to a removal, or pass a backup off as proved.
 #
 # `protected` and `quarantined` only keep a backup, so they count by their name. So does a plain `verified`, of which
-# a
-# store has thousands: it only puts off the next verification.
+# a store has thousands: it only puts off the next verification.
 #
 # A false mark cannot get a damaged backup restored, because a restore checks every byte.
 

@@ -16,8 +16,7 @@ from quorate.remote.command import format_root_shell
 # The control plane around a cluster's members: kubelets, manifests of static pods, API servers on other machines.
 #
 # A kubelet runs every file in its directory whose name does not begin with a dot, whatever its extension. So a copy
-# of
-# a manifest starts as soon as the original is moved away.
+# of a manifest starts as soon as the original is moved away.
 #
 # API servers on machines without a member are ordinary clients to etcd; the inventory knows only their URLs. They are
 # blocked from the fence until etcd is verified, but not stopped, since the inventory has no access to their machines.

@@ -1,4 +1,4 @@
-"""The data to restore: a backup from the store, or the data of one member."""
+"""The data to restore, which is a backup or the data of one member, and which members hold the same data."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

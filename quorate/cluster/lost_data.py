@@ -107,9 +107,8 @@ def advise_before_mount(suspect: SuspectMember) -> Advice:
 # Find a member that runs as a cluster of its own, after a loss of its data or a reset.
 #
 # The first node of kubeadm does so, and a server of a distribution. Its ids may be those of the real cluster, and
-# only
-# its list of members gives it away. Nothing tells the two causes apart for certain, and in both cases it may have
-# accepted writes that the majority lacks.
+# only its list of members gives it away. Nothing tells the two causes apart for certain, and in both cases it may
+# have accepted writes that the majority lacks.
 
 
 def list_lone_servers(settings: Cluster, seen: ClusterState) -> tuple[str, ...]:

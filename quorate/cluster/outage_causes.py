@@ -18,7 +18,7 @@ from quorate.cluster.state import ClusterState
 from quorate.common.advice import Advice, advise
 from quorate.common.errors import NoAnswer
 from quorate.etcd.defragmentation import choose_larger_quota
-from quorate.inventory.machines import Member
+from quorate.inventory.machines import ANY_HOSTS, Member
 from quorate.inventory.models import Cluster
 from quorate.node.facts import effective_flags
 from quorate.node.facts.certificates import Certificate, list_in_use, normalize_address
@@ -108,14 +108,13 @@ def get_connection_results(seen: ClusterState, member: Member) -> dict[str, dict
     }
 
 
-# Find removable causes of an outage.
+# The causes, and the evidence of each in a survey.
 
 DISK_BYTES_MIN = 64 * 1024 * 1024  # etcd preallocates its log in files of 64 MB and does not start without the space
 UNDEFINED_FLAG_ERROR = r"flag provided but not defined: -+([\w-]+)"
 CONFLICTING_SETTINGS_ERROR = (
     r"conflicting environment variable|verify(ing)? flags"  # reported before etcd reads its data
 )
-WILDCARD_ADDRESSES = {"0.0.0.0", "::"}  # noqa: S104 - not used to bind a socket
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,12 +232,7 @@ def find_missing_addresses(suspect: SuspectMember) -> Iterator[OutageCause]:
         return
     for url in list_listen_urls(suspect):
         address = normalize_address(urlsplit(url).hostname or "")
-        if (
-            address
-            and address not in addresses
-            and address not in WILDCARD_ADDRESSES
-            and not is_automatic_address(address)
-        ):
+        if address and address not in addresses and address not in ANY_HOSTS and not is_automatic_address(address):
             gone.add(address)
     if gone:
         has = ", ".join(sorted(each for each in addresses if not is_automatic_address(each)))

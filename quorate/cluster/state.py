@@ -60,7 +60,7 @@ def build_check_result(problem: str) -> Passed | NoAnswer:
     return NoAnswer(problem) if problem else PASSED
 
 
-# The observed state of a cluster, with all its nodes and members at one moment.
+# `ClusterState`, and the values that it consists of.
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Ids of operations, and of the data of a member. The first are a kind and a ULID, so that they sort by time."""
+"""The ids of operations and of a member's data. An operation's id is a kind and a ULID, so ids sort by time."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Fold a backup and the changes after it into an ordinary snapshot: what etcd's own compaction would leave.
+"""Fold a backup and later changes into the snapshot that etcd's compaction would leave, and compare databases.
 
 The result has the last record of each live key, and marks the moment as compacted. So a read or a watch before the
 moment fails, and does not return half of the history. The record of a bump stays if the moment is its revision;

@@ -217,8 +217,7 @@ def format_key(key: bytes) -> str:
 # The live keys of a database, each with an entry, in little memory.
 #
 # A dictionary takes 330 bytes for a key of Kubernetes, which is too much for millions of them. Here the keys and
-# their
-# entries are compressed, and a key is found by its digest.
+# their entries are compressed, and a key is found by its digest.
 
 BLOCK_ROWS = 1024
 DIGEST_BYTES, SHELF_BYTES = 14, 2  # the first bytes of a digest choose the shelf, and the others are in the slot

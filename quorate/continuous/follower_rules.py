@@ -193,10 +193,8 @@ def find_backup_reason(
 # Find segments that the follower has stored, and that the store no longer has.
 #
 # Without its newest segments, an open chain looks like that of a daemon that stopped earlier. So only the follower
-# can
-# notice their removal: it remembers the last stored revision, also across a restart. The record of the chain's end
-# has
-# that revision, so every reader of the store sees the gap.
+# can notice their removal: it remembers the last stored revision, also across a restart. The record of the chain's
+# end has that revision, so every reader of the store sees the gap.
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,8 +68,7 @@ class WatchRounds:
 # Short pauses in the watch of a busy cluster. Answers that have piled up cost less than a wake-up for each one.
 #
 # The watch stays open during a pause. A new watch for each batch would cost less still, but a compaction to the
-# newest
-# revision would then leave a gap.
+# newest revision would then leave a gap.
 
 PAUSE_S_MAX, PAUSE_SHARE = 0.08, 0.08  # the share is that of `every`
 AWAITED_S_MIN = 0.0005  # an answer that comes faster has already been there

@@ -54,7 +54,7 @@ def choose_untried_option(ways: Sequence[RecoveryOption], failures: Sequence[Fai
     return next((way for way in ways if not (way.id == "from-member" and way.member in given_up)), None)
 
 
-# The context of a diagnosis: a cluster's settings, its observed state, and values derived from both.
+# The value that every rule of a diagnosis reads.
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""The faults that one runbook mends, and the findings that carry that remedy."""
+"""The faults that one runbook mends, the findings that carry that remedy, and when the daemon starts it."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -191,7 +191,7 @@ class SiteMove:
         return tuple(sorted({name for each in self.old for name in each.names} - present))
 
 
-# The part of a plan that is approved by its digest: steps, snapshot and the plan of each node.
+# `ApprovedPlan`, and the parts that most runbooks use.
 
 # `source`: the member whose data is restored; `rehearsal`: the member on whose node staged data is tried; `member`:
 # the member that is replaced; `first`: the member that serves first, or the control planes that reach it.

@@ -150,7 +150,7 @@ def check_cron(text: str) -> str:
     return text
 
 
-# The backup policy of a cluster: schedule, change log, encryption, bundle, retention.
+# The models of these settings.
 
 RETENTION_S_MIN = 3600.0
 

@@ -9,8 +9,7 @@ from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind
 # Tell the fields that a client wrote from those that the API server chose.
 #
 # Kubernetes keeps two records of that. A client-side `kubectl apply` stores its input in an annotation. The API
-# server
-# lists the fields of each client in `managedFields`, before it allocates addresses and ports.
+# server lists the fields of each client in `managedFields`, before it allocates addresses and ports.
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 # The field manager of a new object until it has its owners and its former managers. It marks unfinished work.
@@ -60,7 +59,7 @@ def read_applied_spec(each: KubeObject) -> dict[str, Any]:
     return spec if isinstance(spec, dict) else {}
 
 
-# Remove what the API server and controllers have added to an object, so that it can be created again.
+# Clean an object by the rules of its kind, and describe what was removed.
 
 KEPT_METADATA = ("name", "namespace", "labels", "annotations")
 # Kubernetes keeps its own state in these. With the old values, its controllers would skip work on the new object.

@@ -107,15 +107,12 @@ class ControllerPause:
 # Keep the controllers of a K3s server switched off after a restore onto new machines, and release them.
 #
 # They run in the same process as etcd, so no unit can bar them. A file of the server's configuration switches them
-# off,
-# and a marker at a fixed path names that file. The marker is no link: K3s ignores its whole configuration if a link
-# in
-# it leads nowhere.
+# off, and a marker at a fixed path names that file. The marker is no link: K3s ignores its whole configuration if a
+# link in it leads nowhere.
 #
 # The cloud controller and the Helm controller stay on. Without the controller manager and the scheduler, their
-# objects
-# get no pods. A Node that registers without the cloud controller gets no provider id, and both settings must be equal
-# on all servers.
+# objects get no pods. A Node that registers without the cloud controller gets no provider id, and both settings must
+# be equal on all servers.
 
 HOLD_FILE_NAME = "zz-quorate-hold.yaml"  # of several files, the last by name wins
 HELD_CONTROLLERS = ("kube-controller-manager", "kube-scheduler")

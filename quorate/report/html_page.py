@@ -127,7 +127,7 @@ summary{background:none}nav{display:none}
 """
 
 
-# Render a report as one self-contained HTML page: no script, no external content, and a policy that forbids both.
+# Fill the template of the page.
 
 STYLE_HASH = base64.b64encode(hashlib.sha256(PAGE_STYLE.encode()).digest()).decode()
 PAGE_POLICY = f"default-src 'none'; style-src 'sha256-{STYLE_HASH}'; base-uri 'none'; form-action 'none'"

@@ -1,4 +1,4 @@
-"""Compare the result of an operation with its objectives: verdict, RTO and RPO."""
+"""Compare the result of an operation with its objectives: verdict, RTO, RPO, and the headline of its report."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

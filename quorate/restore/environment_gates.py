@@ -1,4 +1,4 @@
-"""Gates of a restore that check what is around etcd: certificates, clocks, quota, clients, keys, kubelets, sshd.
+"""Gates that check what is around etcd: disks, certificates, clocks, quota, logins, clients, keys, kubelets, sshd.
 
 Each check describes what it found, or returns "".
 """

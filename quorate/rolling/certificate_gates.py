@@ -104,7 +104,7 @@ def group_paths(files: Iterable[tuple[str, str]]) -> str:
     return "; ".join(f"{paths} on {', '.join(nodes)}" for paths, nodes in by_paths.items())
 
 
-# The gates of a rotation of certificates: reasons to refuse it before anything is changed.
+# The context of a rotation, its checks, and the table of its gates.
 
 RECENT_BACKUP_S = DAY_S  # longer than for work on data: a rotation changes none
 NO_GAIN_DAYS = 180.0  # if the authority has more left, a rotation that gains no time is meant to replace keys

@@ -120,7 +120,7 @@ def list_maintain_gates(case: RollingContext) -> Iterator[Gate]:
         yield from replace(rule, override=override).judge_case(case)
 
 
-# The runbook `maintain`: remove old revisions, defragment one member after another, disarm the alarm NOSPACE.
+# The plan: its steps and its notes.
 
 DEFRAGMENT_STEP = Step(
     "defrag",

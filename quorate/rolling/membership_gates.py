@@ -176,7 +176,7 @@ NEW_NODE_GATES: GateTable[MembershipContext] = (
 )
 
 
-# The gates of `scale` and `migrate`: reasons not to add or remove members, checked before the first is touched.
+# The gates that ask whether the cluster is fit for the change.
 
 PODS_NAMED = 5
 

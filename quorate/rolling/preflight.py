@@ -1,4 +1,4 @@
-"""The plan of `quorate preflight`: what is measured on which node, and its gates. It changes nothing that lasts."""
+"""The plan and gates of `quorate preflight`, and the verdict on what it measures. It changes nothing that lasts."""
 
 import statistics
 from collections.abc import Iterator, Mapping, Sequence
@@ -108,7 +108,7 @@ def format_ms(time_s: float) -> str:
     return f"{1000 * time_s:.0f} ms" if time_s >= 0.001 else "< 1 ms"
 
 
-# The plan of `quorate preflight`: what is measured on which node, and its gates.
+# The plan and its gates.
 
 CONNECTIONS = 100
 # The smallest load of `etcdctl check perf`, and its limits.

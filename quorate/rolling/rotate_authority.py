@@ -132,7 +132,7 @@ AUTHORITY_GATES: GateTable[AuthorityContext] = (
 )
 
 
-# The runbook `rotate-authority`: replace etcd's certificate authority in three phases, each proved on every node.
+# The plan: its phases and its notes.
 
 MAKE_STEP = Step(
     "make",

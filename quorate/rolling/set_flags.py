@@ -216,7 +216,7 @@ FLAGS_GATES: GateTable[FlagsContext] = (
 AT_ONCE_GATES = omit_gates(FLAGS_GATES, "no-quorum", "member-down")
 
 
-# The runbook `set-flags`: other values for flags of etcd, one member after another.
+# The plan: its steps and its notes.
 
 SWITCH_STEP = replace(RESTART_STEP, title="Restart etcd with the new flags")
 CHECK_STEP = Step("flags", "Wait for etcd, and read its flags", CHECK_VERB, "cluster", patience_s=300, expected_s=10)

@@ -297,7 +297,7 @@ ADDRESS_GATES: GateTable[AddressContext] = (
 )
 
 
-# The runbook `update-member`: give a member that keeps its data the URLs that the inventory has for it.
+# The plan: its steps and its notes.
 
 CERTIFICATE_STEP = replace(LAY_STEP, title="Install certificates for both addresses")
 LISTEN_STEP = replace(RESTART_STEP, key="listen", title="Restart the member with both addresses")

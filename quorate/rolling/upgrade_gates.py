@@ -192,7 +192,7 @@ def describe_pin(config: str, tag: str) -> str:
     return f"etcd.local.imageTag in the ConfigMap kubeadm-config pins etcd to {tag}, so {effect}"
 
 
-# The gates of `upgrade`: which version may follow which, and what would keep it from starting.
+# The checks, and the table of the gates.
 
 KNOWN_MINORS = range(4, 8)
 # The lowest patch from which a minor version may be reached: etcd's upgrade guides.

@@ -6,13 +6,12 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from quorate.cluster.discovery.installation import HINT_PATHS, Installation, build_installation
-from quorate.cluster.outage_causes import WILDCARD_ADDRESSES
 from quorate.common.advice import NO_ADVICE, Advice, advise
 from quorate.common.errors import NoAnswer, Refusal
 from quorate.etcd.members import EtcdStatus, ListedMember
 from quorate.etcd.members_in_database import StoredMembers
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
-from quorate.inventory.machines import LOOPBACK_HOSTS, bracket_ipv6
+from quorate.inventory.machines import ANY_HOSTS, LOOPBACK_HOSTS, bracket_ipv6
 from quorate.kubernetes.kubeadm import CERTIFICATES_DIR
 from quorate.node.facts.effective_flags import CONFIG_FILE_FLAG, ENVIRONMENT_PREFIX, parse_arguments
 from quorate.node.facts.etcd_settings import CLIENT_SIDE, PEER_SIDE, get_tls_setting
@@ -34,7 +33,7 @@ KUBEADM_CREDENTIALS = (
         f"{CERTIFICATES_DIR}/etcd/healthcheck-client.key",
     ),
 )
-WILDCARD_HOSTS = {*WILDCARD_ADDRESSES, ""}
+WILDCARD_HOSTS = {*ANY_HOSTS, ""}
 CLIENT_PORT, PEER_PORT = 2379, 2380
 USUAL_MEMBER_COUNT = 3
 LOCAL_ETCD_URL = f"https://127.0.0.1:{CLIENT_PORT}"  # where a distribution's etcd listens for its own node

@@ -90,7 +90,7 @@ def build_stop_command(claim: NodeClaim) -> Command:
     return Command(("sh", "-c", script, claim.file, claim.operation))
 
 
-# The etcd that is started from a backup in the sandbox and removed afterwards.
+# The files of the sandbox, and the commands that start, query and remove its etcd.
 
 SANDBOX_CLAIM = "sandbox"  # cluster name of its claim: one proof at a time, whatever cluster it is for
 SANDBOX_LOCK_DIR = "/var/lib/quorate"

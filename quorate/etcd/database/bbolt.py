@@ -1,4 +1,4 @@
-"""The bbolt file format, as far as etcd's snapshots need it."""
+"""The bbolt file format, as far as etcd's snapshots need it, and a digest of a database's content."""
 
 import re
 import struct

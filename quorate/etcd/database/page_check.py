@@ -44,7 +44,7 @@ from quorate.etcd.database.page_reader import PAGE_ABOVE, PAGE_OTHER, PAGE_RECOR
 from quorate.etcd.database.records import RECORD_NAME, encode_record_name, read_key_traits, read_leading_key
 from quorate.kubernetes.kinds import REGISTRY_PREFIX
 
-# Check every page of a database while it is streamed.
+# Find damaged pages.
 #
 # Which pages are in use is known only at the end of the stream. So every page that has a header is checked, and the
 # results of the free ones are dropped at the end. A damaged page that is in use means a damaged database. A free page
@@ -277,8 +277,7 @@ class RecordTable:
 # to the last compaction, only those of live keys count. Source in etcd: server/storage/mvcc/hash.go.
 #
 # A stream has the records in another order. But a CRC is linear: the bytes of a record can be replaced by zeros and
-# the
-# record's own CRC, which is computed while they pass.
+# the record's own CRC, which is computed while they pass.
 
 CRC_MASK = 0xFFFFFFFF  # a CRC that is extended from this value does not depend on the length of the data
 # What a record is. The record that raises the revision in a restore has no key.

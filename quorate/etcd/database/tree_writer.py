@@ -1,4 +1,4 @@
-"""Write a bbolt file as a stream, from its first byte to its last.
+"""Write a bbolt file as a stream, from its first byte to its last, and build the sample snapshot of `doctor`.
 
 The meta pages come first and name the root, so all pages get their numbers before the first one is written. That
 needs the keys and the sizes of the values. The values themselves are read only while the file is written.

@@ -167,9 +167,8 @@ def replace_setting_text(text: bytes, settings: ServerSettings, name: str, value
 # Read a configuration file of K3s or RKE2 as the server does.
 #
 # The server reads the first document with gopkg.in/yaml.v2, and prints each value into a flag. So `token: 0123` is
-# the
-# token 83, and `y` is true. Sources: `readConfigFile` in K3s's pkg/configfilearg/parser.go, and resolve.go of that
-# library.
+# the token 83, and `y` is true. Sources: `readConfigFile` in K3s's pkg/configfilearg/parser.go, and resolve.go of
+# that library.
 
 PLAIN_WORDS = {
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "True", "TRUE", "on", "On", "ON"), "true"),

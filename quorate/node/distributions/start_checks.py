@@ -148,7 +148,7 @@ def parse_bootstrap_files(decrypted: bytes) -> dict[str, bytes] | None:
         return None
 
 
-# Decide whether the servers of K3s or RKE2 would start on the data that is restored, and stay members.
+# Compare the tokens and settings of each server with that data.
 
 AUTHORITY_FILES = frozenset(path for name, path in BOOTSTRAP_FILES.items() if name.endswith("CA"))
 

@@ -19,10 +19,9 @@ from quorate.remote.command import Command
 # Quorate reaches etcd through SSH. Where sshd forwards no port, Quorate's own address is accepted too.
 #
 # Where the API server starts together with etcd, its ports are among the client ports. It writes at once, so the log
-# of
-# etcd cannot show that clients stayed out. An empty table shows it: a flush or a reboot removes that witness together
-# with the rule, and nothing loads it again. On the node itself, only root may connect to that API server: a load
-# balancer there would hand it the writes of clients.
+# of etcd cannot show that clients stayed out. An empty table shows it: a flush or a reboot removes that witness
+# together with the rule, and nothing loads it again. On the node itself, only root may connect to that API server: a
+# load balancer there would hand it the writes of clients.
 
 NFT_PATH = "/usr/sbin/nft"
 CLIENT_TABLE = "inet quorate"
@@ -161,8 +160,7 @@ def build_table_removal(seen: NodeState, *tables: str) -> tuple[Command, ...]:
 #
 # etcd listens before it loads its data, and answers only after its initial corruption check, which kubeadm,
 # kubespray, K3s and RKE2 switch on. That check asks each peer, and waits 7 s or more for one that listens and does
-# not
-# answer. So members that start together wait for each other. A peer that refuses the connection is passed over at
+# not answer. So members that start together wait for each other. A peer that refuses the connection is passed over at
 # once.
 #
 # The rule only saves time, and no reboot loads it. etcd opens the port of `--listen-metrics-urls` right after it has

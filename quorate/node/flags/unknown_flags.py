@@ -15,8 +15,7 @@ from quorate.node.flags.flag_edit import find_settings, format_variable
 # Find flags that etcd does not know: flags that exist only in bad advice, or those of another minor version.
 #
 # Each was tried on a real etcd: with an unknown flag on the command line it exits with 2; in the environment or a
-# file
-# it ignores them.
+# file it ignores them.
 
 # No version of etcd has these flags. The text says what provides the promised function instead.
 NONEXISTENT_FLAGS = {

@@ -312,8 +312,7 @@ class MemberJoinTrial:
 # written before anything else changes, and it is removed only when the server has data.
 #
 # Every server gets the file, because its own `server` may name a load balancer or a server that is down. The file
-# does
-# not stay: it may name the token's file, which would overrule the configuration after a rotation of the token.
+# does not stay: it may name the token's file, which would overrule the configuration after a rotation of the token.
 
 
 @dataclass(frozen=True, slots=True)

@@ -339,10 +339,8 @@ def list_client_tls_flags(flags: Mapping[str, str]) -> tuple[str, ...]:
 # Run a program on a node as a transient unit of systemd, in a way that SELinux allows.
 #
 # Red Hat's policy lets systemd start only files that are labelled as programs, and a copy below /var/lib is none.
-# `env`
-# is one, and what it starts is not confined. The policy also refuses the pipe that `systemd-run --pipe` would send
-# over
-# D-Bus. So a unit gets no descriptor of the shell, and writes to the journal or to a file.
+# `env` is one, and what it starts is not confined. The policy also refuses the pipe that `systemd-run --pipe` would
+# send over D-Bus. So a unit gets no descriptor of the shell, and writes to the journal or to a file.
 
 ENV_PROGRAM = "/usr/bin/env"
 

@@ -1,4 +1,4 @@
-"""The questions that every kind of supervised process answers, such as a unit of systemd or a static pod."""
+"""The questions that every kind of supervised process answers, and the commands that print the end of its log."""
 
 import shlex
 from abc import ABC, abstractmethod

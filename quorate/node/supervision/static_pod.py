@@ -62,7 +62,7 @@ def _build_socket_wait(options: str, ports: tuple[int, ...], pattern: str, limit
     return Command(("sh", "-c", f'timeout {limit_s} sh -c "$0" || true', loop))
 
 
-# Fence a static pod by moving its manifest out of the kubelet's directory; start it by moving the same file back.
+# One static pod, and the static pods of a node together.
 
 POLL_S = 0.25
 # The pods whose absence is an outage, and the sign that each has started. An API server listens long before it

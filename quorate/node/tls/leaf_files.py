@@ -73,7 +73,7 @@ def is_process_of(user: FileUser, state: UnitState) -> bool:
     return get_process(state.unit).includes(user, state)
 
 
-# Find the certificates that etcd and its clients show on a node, and the keys of authorities beside them.
+# Find the files by the flags that name them.
 
 SERVER, PEER, CLIENT = "server", "peer", "client"
 PEER_CLIENT = "peer-client"  # with which a member connects to its peers, if that is not its peer pair

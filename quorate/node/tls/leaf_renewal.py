@@ -19,8 +19,7 @@ from quorate.remote.output import contain_bad_output
 #
 # The old pair stays beside the new one as `FILE.before-OPERATION`. The key is made by openssl on the node and never
 # leaves it. The authority's key signs what Quorate has composed: `openssl x509 -req` can neither copy a subject
-# exactly
-# nor set a validity in minutes before OpenSSL 3.4.
+# exactly nor set a validity in minutes before OpenSSL 3.4.
 
 KEPT_PAIR_NAME = re.compile(
     rf"/.+\.before-((?:rotate-certificates|rotate-authority|update-member)-[0-7][{ULID_LETTERS}]{{25}})"

@@ -83,7 +83,7 @@ def list_other_versions(program: str, printed: str, nodes: Collection[StoredNode
         yield f"{program} {' or '.join(stored)}, which has written the data (it has {installed[1]})"
 
 
-# The gates of a restore onto new machines.
+# The checks of every new machine, and the table of the gates.
 
 DEFAULT_API_PORT = "6443"
 OWN_ADDRESS_FLAGS = (
