@@ -137,6 +137,7 @@ class UntrustedBackup:
     def signer_key(self) -> str:
         """The public key that has signed it; "" if the signature is missing or false, so that `trust` cannot help."""
         key = read_signer(self.manifest.signature)
+        # The cache of the catalogue has stored only the sentence as its verdict, also in earlier releases.
         return key if key and self.reason.endswith(describe_unlisted_signer(key)) else ""
 
     def describe(self, now: float) -> str:

@@ -10,7 +10,6 @@ from quorate.common.errors import CredentialUnreadable, LoginRefused, NoAnswer, 
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.machines import Member
 from quorate.inventory.models import Cluster
-from quorate.node.facts.certificates import CLIENT_EXPIRED
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.supervision.supervised_processes import get_etcd_process
 
@@ -232,8 +231,7 @@ def describe_unreadable_members(
 def has_own_certificate_expired(settings: Cluster, seen: ClusterState) -> bool:
     """Tell whether members refuse Quorate's certificate for etcd because it has expired, and not by a wrong clock."""
     tls = settings.etcd.tls
-    refusals = (each for each in seen.etcd.values() if isinstance(each, NoAnswer) and each.kind == TlsRefused.kind)
-    expired = any(CLIENT_EXPIRED in each.reason for each in refusals)
+    expired = any(isinstance(each, NoAnswer) and each.has_expired_certificate for each in seen.etcd.values())
     in_file = tls is None or tls.cert.startswith("file:")
     return expired and in_file and not any(describe_clock_offset(seen))
 

@@ -128,6 +128,10 @@ class TlsRefused(Unreachable):
 
     kind = "tls-refused"
 
+    def __init__(self, message: str, *, has_expired: bool = False, next: Advice = NO_ADVICE) -> None:  # noqa: A002
+        super().__init__(message, next=next)
+        self.has_expired = has_expired  # the member refuses Quorate's own certificate, which has expired
+
 
 class HostKeyChanged(Denied):
     kind = "host-key-changed"
@@ -190,7 +194,20 @@ class DidNotConverge(Failed):
 
 
 class CommandFailed(Failed):
+    """`exit_status` is that of the command, and `output` is the end of what it printed, if they are known."""
+
     kind = "command-failed"
+
+    def __init__(
+        self,
+        message: str,
+        *,
+        exit_status: int | None = None,
+        output: str = "",
+        next: Advice = NO_ADVICE,  # noqa: A002
+    ) -> None:
+        super().__init__(message, next=next)
+        self.exit_status, self.output = exit_status, output
 
 
 class Superseded(Failed):
@@ -221,6 +238,8 @@ class NoAnswer:
     reason: str
     kind: str = Unreachable.kind
     late: bool = field(default=False, compare=False)  # a time-out: the target may only be slow
+    output: str = field(default="", compare=False)  # the end of what a failed command printed
+    has_expired_certificate: bool = field(default=False, compare=False)  # Quorate's own, which the target refuses
 
     def __str__(self) -> str:
         return self.reason
@@ -231,5 +250,5 @@ class NoAnswer:
 
     @property
     def is_refused(self) -> bool:
-        """Whether the machine has answered that nothing listens on the port."""
+        """Whether the machine has answered that nothing listens on the port. gRPC says so only in words."""
         return "connection refused" in self.reason.lower()

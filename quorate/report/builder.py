@@ -406,6 +406,7 @@ def list_report_findings(
         for each in select_unnamed_checks(evidence.own, evidence.drill.checks):
             yield ReportFinding(f"check {each.id}: expected {each.expected}, observed {each.observed}")
     for left in made:
+        # A stored finding is only text, so the command is looked for in it.
         is_reported = left.removal and any(left.removal in each for each in evidence.own)
         if not (left.destroyed or left.kind.startswith("kept") or is_reported):
             by_hand = f"; remove it with: {left.removal}" if left.removal else ""
@@ -416,7 +417,7 @@ def list_report_findings(
 
 
 def select_unnamed_checks(own: tuple[str, ...], seen: Iterable[Check]) -> Iterator[Check]:
-    """Select the failed checks that the drill's own findings do not mention."""
+    """Select the failed checks that the drill's own findings do not mention. Records store those only as text."""
     return (each for each in select_failed_checks(seen) if not any(said.startswith(f"{each.id}: ") for said in own))
 
 

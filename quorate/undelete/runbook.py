@@ -319,6 +319,7 @@ def add_undeleted_objects(result: OperationResult, plan: Plan, receipts: Sequenc
         findings=(
             *(f"rejected: {each}" for each in done.failed),
             *describe_losses(done),
+            # A plan in a stored history has its warnings only as these lines.
             *(each for each in plan.seen if each.startswith("warning: ")),
         ),
         next=(way_out or str(advise_mending(done.lost))) if is_incomplete else "",

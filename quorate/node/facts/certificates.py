@@ -6,9 +6,6 @@ from ipaddress import ip_address
 
 from quorate.common.quantities import DAY_S
 
-CLIENT_EXPIRED = (
-    ", which expired on "  # after the name of Quorate's certificate, in the error of a refused connection
-)
 YEAR_S = 365 * DAY_S
 EXPIRY_NOTICE_DAYS = 30.0
 CLOCK_ALLOWANCE_S = 300.0  # a new certificate is valid for a node whose clock is behind by less

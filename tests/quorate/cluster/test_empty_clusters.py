@@ -205,7 +205,8 @@ class TestUnreachableMembers:
     )
 
     def unseen(self, kind: str, reason: str = REASON, **changes: object) -> ClusterState:
-        refused: dict[str, EtcdStatus | NoAnswer] = dict.fromkeys("abc", NoAnswer(reason, kind))
+        answer = NoAnswer(reason, kind, has_expired_certificate=(kind, reason) == (TlsRefused.kind, self.REASON))
+        refused: dict[str, EtcdStatus | NoAnswer] = dict.fromkeys("abc", answer)
         base = change_state(
             FROZEN, nodes=dict.fromkeys("abc", node()), etcd=refused, disks=dict.fromkeys("abc", SURVIVOR)
         )
