@@ -24,7 +24,6 @@ from quorate.cluster.discovery.node_survey import (
     CLIENT_PORT,
     FIRST_PROBE,
     LOCAL_ETCD_URL,
-    LOOPBACK_HOSTS,
     PEER_PORT,
     ClientCredential,
     VisitedNode,
@@ -42,6 +41,7 @@ from quorate.common.errors import BadInput, LoginRefused, NoAnswer, QuorateError
 from quorate.etcd.members import EtcdStatus, EtcdTarget, ListedMember
 from quorate.etcd.members_in_database import StoredMembers, read_stored_members
 from quorate.inventory.fields import split_url
+from quorate.inventory.machines import LOOPBACK_HOSTS
 from quorate.node.distributions.server_state import read_server_state
 from quorate.node.facts.processes import ETCD_PROGRAM
 from quorate.ports import EtcdClients, RemoteNodes, SecretResolver

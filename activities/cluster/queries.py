@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from activities.attempt import AttemptThreads
 from activities.engine.audited import AuditedHosts
-from quorate.common.errors import NoAnswer, NotForwarded, QuorateError, Unreachable
+from quorate.common.errors import CommandFailed, NoAnswer, NotForwarded, QuorateError, TlsRefused, Unreachable
 from quorate.etcd.key_ranges import ABSENT, GuardedWrite, StoredRecord
 from quorate.etcd.latencies import DiskStats
 from quorate.etcd.members import EtcdTarget
@@ -58,7 +58,13 @@ def try_asking[T](ask: Callable[..., T], *about: object) -> T | NoAnswer:
     try:
         return ask(*about)
     except QuorateError as error:
-        return NoAnswer(str(error), error.kind, late=isinstance(error, Unreachable) and error.late)
+        return NoAnswer(
+            str(error),
+            error.kind,
+            late=isinstance(error, Unreachable) and error.late,
+            output=error.output if isinstance(error, CommandFailed) else "",
+            has_expired_certificate=isinstance(error, TlsRefused) and error.has_expired,
+        )
 
 
 def ask_any_member[T](

@@ -19,7 +19,6 @@ from quorate.drill.prove import ApiServerResult, ProveRequest, ProveStepInput
 from quorate.drill.sandbox.api_server import (
     COUNTED_KINDS,
     DEFAULT_PREFIX,
-    ENCRYPTION_FLAG,
     PAGE_OBJECTS,
     PREFIX_FLAG,
     READY_S,
@@ -44,6 +43,7 @@ from quorate.drill.sandbox.api_server import (
     read_node_keys,
 )
 from quorate.drill.sandbox.etcd_server import NODE_KEYS, OWN_KEYS, POLL_S, build_version_command, parse_range_answer
+from quorate.kubernetes.encryption import ENCRYPTION_FLAG
 from quorate.node.data.bootstrap_files import BOOTSTRAP_FILES
 from quorate.node.distributions.server_state import BOOTSTRAP_PREFIX, parse_token_password
 from quorate.node.distributions.start_checks import parse_bootstrap_files

@@ -10,6 +10,7 @@ from activities.cluster.queries import ask_all
 from activities.engine.services import Services
 from quorate.common.advice import advise
 from quorate.common.errors import QuorateError, Refusal
+from quorate.common.quantities import MIB
 from quorate.drill.prove import ProveRequest
 from quorate.drill.sandbox.cleanup_watch import ALIVE_SIGN_S, CleanupWatch
 from quorate.drill.sandbox.etcd_server import MemberLimits, build_stop_command, compute_memory_bytes
@@ -27,7 +28,6 @@ from quorate.drill.sandbox.member_choice import (
 )
 from quorate.etcd.latencies import NO_FSYNCS, WINDOW_S, DiskStats, compute_mean_fsync_s, has_enough_fsyncs
 from quorate.etcd.members import EtcdStatus, MemberStatuses
-from quorate.node.data.free_space import MIB
 from quorate.remote.command import Ticket
 
 

@@ -173,7 +173,9 @@ class CertificateActivities:
         try:
             return base64.b64decode(self.services.hosts.read_output(node, command, ticket), validate=True)
         except (CommandFailed, binascii.Error) as error:
-            why = str(error).rpartition(" exited ")[2]
+            why = str(error)
+            if isinstance(error, CommandFailed) and error.exit_status is not None:
+                why = f"{error.exit_status}: {error.output}"
             raise Refusal(f"{signer.key} on {node.name} does not sign: {why}") from error
 
     def _find_defect(self, node_plan: NodePlan, query: Command, ticket: Ticket) -> str:

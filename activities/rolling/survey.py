@@ -21,7 +21,7 @@ from quorate.engine.plan import Plan
 from quorate.engine.procedure import load_procedure
 from quorate.etcd.members import HashKV, build_etcd_target
 from quorate.etcd.membership import find_member_row, get_member_list
-from quorate.inventory.machines import Member
+from quorate.inventory.machines import LOOPBACK_HOSTS, Member
 from quorate.node.facts.certificates import normalize_address
 from quorate.node.facts.file_listing import parse_file_listing
 from quorate.node.facts.probe import NodeState, Probe, UnitState
@@ -52,7 +52,7 @@ from quorate.ports import ApiServerClient, EtcdClients, ReleaseFiles, RemoteNode
 from quorate.remote.command import Command, build_node, list_machines
 from quorate.remote.disk_sync import get_parent
 from quorate.restore.lay import list_pod_manifests
-from quorate.rolling.api_servers import LOOPBACK_HOSTS, get_host, list_api_processes
+from quorate.rolling.api_servers import get_host, list_api_processes
 from quorate.rolling.certificate_gates import RotationContext
 from quorate.rolling.maintain import DISARM_STEP
 from quorate.rolling.membership_context import MembershipContext, add_leaving_members, get_address

@@ -14,12 +14,11 @@ from activities.engine.step_context import StepContext
 from quorate.backup.bundle import collect_program_flags
 from quorate.common.converge import Heartbeat, require_success
 from quorate.common.errors import AlreadyThere, Failed, NoAnswer, Refusal, Unreachable
-from quorate.drill.sandbox.api_server import ENCRYPTION_FLAG
 from quorate.engine.operation import OperationRequest
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.etcd.members import EtcdTarget, build_etcd_target
 from quorate.inventory.machines import ApiServer, Member
-from quorate.kubernetes.encryption import EncryptionConfig, parse_encryption_config
+from quorate.kubernetes.encryption import ENCRYPTION_FLAG, EncryptionConfig, parse_encryption_config
 from quorate.node.controllers import (
     CONTROLLER_MANAGER,
     PAUSE_S,

@@ -17,8 +17,7 @@ from quorate.ports import KeySigner, ObjectStore, SignatureVerifier, StoredObjec
 # Check the signatures of the marks that could lead to a removal, or pass a backup off as proved.
 #
 # `protected` and `quarantined` only keep a backup, so they count by their name. So does a plain `verified`, of which
-# a
-# store has thousands: it only puts off the next verification.
+# a store has thousands: it only puts off the next verification.
 #
 # A false mark cannot get a damaged backup restored, because a restore checks every byte.
 
@@ -138,6 +137,7 @@ class UntrustedBackup:
     def signer_key(self) -> str:
         """The public key that has signed it; "" if the signature is missing or false, so that `trust` cannot help."""
         key = read_signer(self.manifest.signature)
+        # The cache of the catalogue has stored only the sentence as its verdict, also in earlier releases.
         return key if key and self.reason.endswith(describe_unlisted_signer(key)) else ""
 
     def describe(self, now: float) -> str:

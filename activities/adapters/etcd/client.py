@@ -126,10 +126,10 @@ class GrpcEtcds:
         except Denied as error:
             raise CredentialUnreadable(f"no request was sent: {error}") from error
 
-    def _refusal(self, target: EtcdTarget) -> str:
+    def _refusal(self, target: EtcdTarget) -> TlsRefused | None:
         parts = urlsplit(target.url)
         if parts.scheme == "http":
-            return ""
+            return None
         host, _, port = (target.dial or parts.netloc).rpartition(":")
         ca = self._own(target.ca) if target.ca else None
         identity = None
@@ -148,7 +148,7 @@ class GrpcEtcd:
     idle_s: float = IDLE_S
     look_s: float = LOOK_S
     call_s: float = CALL_S
-    refusal: Callable[[], str] = str  # finds out why TLS fails, with another handshake
+    refusal: Callable[[], TlsRefused | None] = lambda: None  # finds out why TLS fails, with another handshake
     link: Link = field(default_factory=Link)
 
     @property
@@ -469,7 +469,7 @@ class GrpcEtcd:
                 raise
         except Unreachable as error:
             if is_tls_error(error) and (why := self.refusal()):
-                raise TlsRefused(f"{what}: {why}") from error
+                raise TlsRefused(f"{what}: {why}", has_expired=why.has_expired) from error
             raise
         self.login.forget()
         with map_grpc_errors(what):

@@ -26,13 +26,13 @@ from quorate.common.errors import (
     LoginRefused,
     Missing,
     QuorateError,
+    TlsRefused,
     Unreachable,
 )
 from quorate.common.input_files import describe_excess
 from quorate.common.link import SURVEY_ROUND_TRIPS, Link
 from quorate.common.times import format_utc_minute
 from quorate.etcd.members import EtcdTarget
-from quorate.node.facts.certificates import CLIENT_EXPIRED
 
 CALL_S = 5.0
 KEEPALIVE_ANSWER_S = 10.0
@@ -254,19 +254,23 @@ class ClientIdentity:
     key: bytes
 
 
-def explain_tls_refusal(host: str, port: int, *, name: str, ca: bytes | None, identity: ClientIdentity | None) -> str:
-    """Return which side rejects the other, and why; empty if TLS works, or if the server does not answer."""
+def explain_tls_refusal(
+    host: str, port: int, *, name: str, ca: bytes | None, identity: ClientIdentity | None
+) -> TlsRefused | None:
+    """Return which side rejects the other, and why; None if TLS works, or if the server does not answer."""
     try:
         context = build_tls_context(ca.decode() if ca else None)
     except (ssl.SSLError, ValueError) as error:
-        return f"the certificate of the authority cannot be used: {format_tls_error(error)}"
+        return TlsRefused(f"the certificate of the authority cannot be used: {format_tls_error(error)}")
     context.set_alpn_protocols(["h2"])
     if identity:
         try:
             with open_memory_file(identity.cert + b"\n" + identity.key) as path:
                 context.load_cert_chain(path)
         except ssl.SSLError, ValueError, OSError:
-            return f"{identity.named} and its key are not PEM, or do not belong together: no request was sent to etcd"
+            return TlsRefused(
+                f"{identity.named} and its key are not PEM, or do not belong together: no request was sent to etcd"
+            )
     try:
         with (
             socket.create_connection((host, port), TIMEOUT_S) as plain,
@@ -275,16 +279,12 @@ def explain_tls_refusal(host: str, port: int, *, name: str, ca: bytes | None, id
         ):
             wrapped.recv(1)  # the server refuses a client only after the handshake
     except ssl.SSLCertVerificationError as error:
-        return f"its certificate is not accepted here: {error.verify_message}"
+        return TlsRefused(f"its certificate is not accepted here: {error.verify_message}")
     except ssl.SSLError as error:
-        return (
-            f"it refuses {describe_identity(identity)} ({format_tls_error(error)})"
-            if "ALERT" in (error.reason or "")
-            else ""
-        )
+        return build_client_refusal(identity, format_tls_error(error)) if "ALERT" in (error.reason or "") else None
     except OSError:
-        return ""
-    return ""
+        return None
+    return None
 
 
 def detect_scheme(host: str, port: int) -> str:
@@ -306,19 +306,18 @@ def detect_scheme(host: str, port: int) -> str:
         return ""
 
 
-def describe_identity(identity: ClientIdentity | None) -> str:
-    """Describe the client certificate, and when it expired."""
+def build_client_refusal(identity: ClientIdentity | None, alert: str) -> TlsRefused:
+    """Name the client certificate that a server refuses, and when it expired."""
     if identity is None:
-        return "a client without a certificate"
+        return TlsRefused(f"it refuses a client without a certificate ({alert})")
     found, now = X509Reader().read(identity.cert.decode(errors="replace")), datetime.now(UTC).timestamp()
+    refusal = f"it refuses the client certificate {identity.named}"
     if found and found.expired(now):
-        return f"the client certificate {identity.named}{CLIENT_EXPIRED}{format_utc_minute(found.not_after)}"
+        expiry = format_utc_minute(found.not_after)
+        return TlsRefused(f"{refusal}, which expired on {expiry} ({alert})", has_expired=True)
     if found and found.early(now):
-        return (
-            f"the client certificate {identity.named}, which is "
-            f"not valid before {format_utc_minute(found.not_before)}"
-        )
-    return f"the client certificate {identity.named}"
+        return TlsRefused(f"{refusal}, which is not valid before {format_utc_minute(found.not_before)} ({alert})")
+    return TlsRefused(f"{refusal} ({alert})")
 
 
 def format_tls_error(error: Exception) -> str:

@@ -66,7 +66,8 @@ class SshHosts(SshConnections):
         line = "sh -c " + shlex.quote(f"{sudo_log.PRINT_SUDO_LOG}\n{_build_survey_script(node, look)}")
         exit_code, output = self.answered(node, "survey", line, (), ignore_tick, self.survey_s)
         if exit_code:
-            raise CommandFailed(f"{node.name}: the inspection exited {exit_code}: {get_output_tail(output)}")
+            tail = get_output_tail(output)
+            raise CommandFailed(f"{node.name}: the inspection exited {exit_code}: {tail}", output=tail)
         seen = parse_node_state(node, output)
         is_void = guard.is_claim_at_end(seen.claim) and self.has_finished(node.cluster, seen.holder)
         return replace(seen, claim="", void_claim=seen.claim) if is_void else seen
@@ -133,9 +134,8 @@ class SshHosts(SshConnections):
         if answer is None:
             self.quotings.pop((node.host, node.ssh), None)  # the login shell may have changed
         if answer is None and exit_code == 0:
-            raise CommandFailed(
-                f"{node.name}: {SHELL_DID_NOT_RUN}: {get_output_tail(output) or 'it printed nothing'}"
-            )
+            tail = get_output_tail(output)
+            raise CommandFailed(f"{node.name}: {SHELL_DID_NOT_RUN}: {tail or 'it printed nothing'}", output=tail)
         return exit_code, output if answer is None else answer
 
     def _quoting(self, node: Node) -> LineEncoder:
@@ -345,8 +345,8 @@ def read_output(channel: paramiko.Channel, marks: OutputMarkers, command: str) -
         if not channel.get_transport().is_active():
             raise Unreachable("the connection broke before the command ended")
         errors = channel.recv_stderr(TAIL_BYTES).decode(errors="replace")
-        said = marks.find(errors) or errors
-        raise CommandFailed(f"{command} exited {channel.exit_status}: {get_output_tail(said)}")
+        status, tail = channel.exit_status, get_output_tail(marks.find(errors) or errors)
+        raise CommandFailed(f"{command} exited {status}: {tail}", exit_status=status, output=tail)
 
 
 def send_input(channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: WaitCheck) -> bool:

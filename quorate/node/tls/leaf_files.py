@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from urllib.parse import urlsplit
 
 from quorate.etcd.members import EtcdTarget
+from quorate.inventory.machines import LOOPBACK_HOSTS
 from quorate.inventory.models import Cluster
 from quorate.node.facts.certificates import Certificate
 from quorate.node.facts.etcd_settings import CLIENT_SIDE, PEER_SIDE, get_tls_setting
@@ -23,7 +24,6 @@ from quorate.remote.output import contain_bad_output
 
 # Other processes of a node that use the member's certificates; above all a second etcd, such as one for events.
 
-LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 ETCDCTL_PREFIX = "ETCDCTL_"
 
 
@@ -73,7 +73,7 @@ def is_process_of(user: FileUser, state: UnitState) -> bool:
     return get_process(state.unit).includes(user, state)
 
 
-# Find the certificates that etcd and its clients show on a node, and the keys of authorities beside them.
+# Find the files by the flags that name them.
 
 SERVER, PEER, CLIENT = "server", "peer", "client"
 PEER_CLIENT = "peer-client"  # with which a member connects to its peers, if that is not its peer pair

@@ -12,7 +12,7 @@ from activities.drill.sandbox_api_server import NO_TOKEN_NOTE, read_bootstrap_ke
 from activities.drill.sandbox_programs import require_member_program
 from quorate.common.errors import Refusal
 from quorate.drill.prove import ProveRequest, build_sandbox_request
-from quorate.drill.sandbox.api_server import ENCRYPTION_FLAG
+from quorate.kubernetes.encryption import ENCRYPTION_FLAG
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command, Node, Ticket
 from tests.support.cluster.demo_cluster import inventory

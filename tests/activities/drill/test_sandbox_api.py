@@ -16,7 +16,6 @@ from quorate.common.converge import Wait
 from quorate.common.errors import CommandFailed
 from quorate.drill.prove import ApiServerResult, ProofBackup, ProveStepInput
 from quorate.drill.sandbox.api_server import (
-    ENCRYPTION_FLAG,
     PUBLIC_KEY_FLAG,
     SIGNING_KEY_FLAG,
     ApiAnswer,
@@ -32,6 +31,7 @@ from quorate.drill.sandbox.api_server import (
 )
 from quorate.etcd.database.bbolt import OTHER_PREFIXES
 from quorate.inventory.parser import parse_inventory
+from quorate.kubernetes.encryption import ENCRYPTION_FLAG
 from quorate.node.facts.probe import NodeState, UnitState
 from quorate.node.tar_archive import PackedFile
 from quorate.remote.command import Command, Node

@@ -73,7 +73,7 @@ def test_etcd_serves_quorate_with_a_pair_renewed_under_each_form_of_authority(tm
         cluster.start()
         port, authorities = int(cluster.first.target.url.rpartition(":")[2]), (tmp_path / "ca.crt").read_bytes()
         identity = ClientIdentity("client", *((tmp_path / f"client.{end}").read_bytes() for end in ("crt", "key")))
-        assert explain_tls_refusal("127.0.0.1", port, name="127.0.0.1", ca=authorities, identity=identity) == ""
+        assert explain_tls_refusal("127.0.0.1", port, name="127.0.0.1", ca=authorities, identity=identity) is None
     finally:
         cluster.kill()
 

@@ -97,7 +97,8 @@ def test_doctor_warns_of_a_static_pod_without_an_etcd_that_quorate_can_run(tmp_p
     ],
 )
 def test_doctor_distinguishes_broken_shell_from_sudo_password(tmp_path: Path, why: str, id_: str) -> None:
-    seen = ClusterState(nodes={"a": NoAnswer(why, "command-failed")}, etcd={"a": etcd_status("1")})
+    answer = NoAnswer(why, "command-failed", output=why.removeprefix("exited 1: "))
+    seen = ClusterState(nodes={"a": answer}, etcd={"a": etcd_status("1")})
     found = list(
         checks(
             cast(Wiring, SimpleNamespace(hosts=None)),

@@ -10,10 +10,10 @@ from activities.adapters.crypto.x509 import X509Reader
 from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.pki import Authority, compute_year, create_authority, sign_authority
 from quorate.cluster.discovery.credential_files import PemCredential, choose_renewal, locate_sources, renew_kubeconfig
+from quorate.common.quantities import DAY_S
 from quorate.diagnosis.certificates import diagnose_own_credentials
 from quorate.inventory.parser import parse_inventory
 from quorate.kubernetes.kubeconfig import Kubeconfig, KubeconfigValue, format_kubeconfig, parse_kubeconfig
-from quorate.node.facts.certificates import DAY_S
 from tests.support.daemon.edited_inventory import format_inventory
 from worker.runtime.credential_expiry import CredentialExpiry
 from worker.state.recorded_facts import read_init_copies

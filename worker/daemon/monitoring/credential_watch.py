@@ -8,6 +8,7 @@ from functools import partial
 from activities.cluster.queries import ForwardedApis, ask_all
 from quorate.cluster.discovery.credential_files import PemCredential, choose_renewal, locate_sources, renew_kubeconfig
 from quorate.common.errors import Denied, NoAnswer, QuorateError, Refusal
+from quorate.common.quantities import DAY_S
 from quorate.diagnosis.certificates import diagnose_own_credentials
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
@@ -18,7 +19,6 @@ from quorate.monitoring.notifications import (
     Notification,
     build_obstacle_notification,
 )
-from quorate.node.facts.certificates import DAY_S
 from quorate.node.facts.probe import Probe
 from quorate.ports import SecretResolver
 from quorate.remote.command import Command, Node, Ticket, get_reference_path, list_member_nodes

@@ -48,7 +48,7 @@ def check_node(
             )
         else:
             yield DoctorCheck("ssh", name, ok=True, evidence="the node accepts the login")
-            yield build_no_root_check(node, node_state.reason)
+            yield build_no_root_check(node, node_state)
         return
     yield DoctorCheck("ssh", name, ok=True, evidence=format_ssh_address(node))
     yield check_sudo(node, node_state)
@@ -81,19 +81,18 @@ def check_sudo(node: Node, seen: NodeState) -> DoctorCheck:
     return DoctorCheck("sudo", node.name, ok=True, evidence="sudo works without a password")
 
 
-def build_no_root_check(node: Node, reason: str) -> DoctorCheck:
+def build_no_root_check(node: Node, answer: NoAnswer) -> DoctorCheck:
     """Report a node that accepts the login but runs nothing as root: sudo, its shell or a program fails."""
-    if "sudo" in reason:
+    if "sudo" in answer.output:  # sudo has no exit code of its own, but it names itself in its errors
         return DoctorCheck(
             "sudo",
             node.name,
             ok=False,
-            evidence=reason,
+            evidence=answer.reason,
             advice=advise_login(node, "sudo -n sh -c true", "must not ask for a password"),
         )
-    return DoctorCheck(
-        "shell", node.name, ok=False, evidence=reason, advice=advise("page", "shell", comment="says what to try")
-    )
+    advice = advise("page", "shell", comment="says what to try")
+    return DoctorCheck("shell", node.name, ok=False, evidence=answer.reason, advice=advice)
 
 
 def check_forwarding(node: Node, survey: ClusterState) -> DoctorCheck:
