@@ -12,8 +12,8 @@ from temporalio.testing import WorkflowEnvironment
 
 import worker.__main__  # noqa: F401 - the environment that a command has, before anybody loads grpc
 from deploy.lab.binaries import TEMPORAL, make_recipe
+from worker.runtime.server_access import STATEMENT_VARIABLE, can_be_private
 from worker.runtime.temporal_connection import DATA_CONVERTER
-from worker.runtime.temporal_server import STATEMENT_VARIABLE, can_be_private
 
 # A failed assertion in a helper shows its values, too. By module: the plugin in `suite` is imported already.
 HELPERS = [path for path in Path(__file__).with_name("support").glob("[!_]*") if path.name != "suite"]

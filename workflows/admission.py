@@ -1,9 +1,13 @@
-"""What reaches the daemon before any work: the check of each request, and a command's query for a plan."""
+"""Pass the request of every workflow through the daemon's check before the workflow does anything.
+
+The history records the admitted request, so an open operation keeps its settings whatever happens to the inventory.
+
+The check is an interceptor, so the author of a new runbook cannot forget it.
+"""
 
 from typing import Any, Protocol, runtime_checkable
 
 from temporalio import workflow
-from temporalio.common import RetryPolicy
 from temporalio.exceptions import ActivityError, ApplicationError
 from temporalio.worker import (
     ExecuteWorkflowInput,
@@ -17,14 +21,8 @@ from workflows import timeouts
 
 with workflow.unsafe.imports_passed_through():
     from quorate.engine.plan_query import (
-        ANSWER_ACTIVITY,
-        QUERY_TIMEOUT,
         QUERY_WORKFLOW,
-        REHEARSAL_ACTIVITY,
         REHEARSAL_WORKFLOW,
-        PlanAnswer,
-        PlanQuery,
-        RehearsalQuery,
     )
     from workflows import timeouts
 
@@ -84,33 +82,3 @@ async def ask_for_admission(request: object) -> object:
         if isinstance(error.cause, ApplicationError):
             raise error.cause from None
         raise
-
-
-# Carry a command's query for a plan or for a rehearsal to the daemon.
-
-
-@workflow.defn(name=QUERY_WORKFLOW)
-class PlanQueryWorkflow:
-    @workflow.run
-    async def run(self, query: PlanQuery) -> PlanAnswer:
-        return await ask_daemon(ANSWER_ACTIVITY, query, PlanAnswer)
-
-
-@workflow.defn(name=REHEARSAL_WORKFLOW)
-class RehearsalQueryWorkflow:
-    @workflow.run
-    async def run(self, query: RehearsalQuery) -> str:
-        return await ask_daemon(REHEARSAL_ACTIVITY, query, str)
-
-
-async def ask_daemon[T](activity: str, query: object, result_type: type[T]) -> T:
-    """Ask once. After a failure, the command does the work itself."""
-    answer: T = await workflow.execute_activity(
-        activity,
-        query,
-        result_type=result_type,
-        start_to_close_timeout=QUERY_TIMEOUT,
-        heartbeat_timeout=timeouts.HEARTBEAT,
-        retry_policy=RetryPolicy(maximum_attempts=1),
-    )
-    return answer

@@ -13,8 +13,8 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.step_results import ClientWrites, Delivery, KeyListing, Leftover, TakenSnapshot
-    from quorate.restore.extra_steps import keep_approved_listing
     from quorate.restore.join_recovery import describe_left_out, describe_uncompared_keys
+    from quorate.restore.key_listing_step import keep_approved_listing
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
     from quorate.restore.outage import SENDING_STEPS, close_loss_account, measure_client_outage
     from quorate.restore.runbook import RUNBOOK, UPLOAD_STEP

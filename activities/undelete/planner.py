@@ -8,9 +8,9 @@ from activities.cluster.survey import ignore_message
 from activities.streams.pipeline import run_both
 from activities.undelete.admission_fence import takes_fence, try_probe
 from activities.undelete.control_plane import LEASE_RIGHTS, ControlNodes
+from activities.undelete.controller_restart import find_leading_nodes
 from activities.undelete.deleted_records import SYSTEM_NAMESPACE_KEY, DeletedRecords
 from activities.undelete.exact_activities import ExactActivities
-from activities.undelete.fenced_activities import find_leading_nodes
 from activities.undelete.former_records import FormerRecords, StateFolds
 from activities.undelete.live_objects import LiveObjects
 from activities.undelete.object_check import ObjectCheck

@@ -1,12 +1,6 @@
-"""Steps that only some restores have: canary writes that raise the revision, and the listing of the keys."""
-
-from dataclasses import replace
+"""Canary writes: raise the revision above every served one, if the restore tool cannot do it."""
 
 from quorate.cluster.state import ClusterState
-from quorate.engine.approved_plan import Step
-from quorate.engine.plan import Plan
-
-# Canary writes: raise the revision above every served one, if the restore tool cannot do it.
 
 # Measured through the tunnel, 1,000 in flight: 3,000 to 4,200 a second (lab, etcd 3.4.23, three members on two
 # cores), and 5,600 without the tunnel. So 200,000 writes take at most 67 s. The step `verify` allows nine times as
@@ -64,20 +58,3 @@ def find_overtaken_mark(mark: int, now: int) -> str:
     if now + UNHEARD_REVISIONS <= mark:
         return ""
     return f"the cluster is now at revision {now}, too close to {mark}, which this plan would pass"
-
-
-# The step that saves the names of the keys. A restore without a quorum omits it, because it prolongs the outage.
-
-
-def omit_key_listing(steps: tuple[Step, ...]) -> tuple[Step, ...]:
-    return tuple(step for step in steps if step.key != "list")
-
-
-def keep_approved_listing(approved: Plan, current: Plan) -> Plan:
-    """Return the current plan, with the approved steps if only the step `list` has come or gone.
-
-    That step only reports, so it voids no approval.
-    """
-    if omit_key_listing(approved.chosen.steps) != omit_key_listing(current.chosen.steps):
-        return current
-    return replace(current, chosen=replace(current.chosen, steps=approved.chosen.steps))

@@ -77,15 +77,10 @@ from quorate.restore.distributions import (
     describe_key_changes,
 )
 from quorate.restore.environment_gates import choose_rehearsal_source
-from quorate.restore.extra_steps import (
-    CANARY_S,
-    compute_revision_mark,
-    describe_canary_writes,
-    is_canary_practical,
-    omit_key_listing,
-)
+from quorate.restore.extra_steps import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
+from quorate.restore.key_listing_step import omit_key_listing
 from quorate.restore.node_plans import build_node_plan, list_url_ports
 from quorate.restore.sources import FileSource, build_file_manifest, choose_kept_data, describe_kept_data_losses
 from quorate.runbooks.table import get_runbook

@@ -36,7 +36,8 @@ from tests.support.restore.restore_on_fakes import RestoreOnFakes, resolve_hold,
 from tests.support.restore.restore_through_service import wrap_wiring
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.temporal.admission import AdmissionActivity
-from worker.daemon.temporal.registry import WORKFLOWS, find_replay_difference
+from worker.daemon.temporal.registry import WORKFLOWS
+from worker.daemon.temporal.replay_check import find_replay_difference
 from worker.daemon.temporal.task_queues import build_queue_workers
 from worker.inventory_file import load_settings
 from worker.service.operations import daemon_query

@@ -17,7 +17,7 @@ from quorate.engine.approval import describe_consequence
 from quorate.engine.operation import GivenApproval
 from quorate.engine.plan import HoldChoice
 from quorate.etcd.database.wal import ENTRY_RECORD
-from quorate.restore.extra_steps import omit_key_listing
+from quorate.restore.key_listing_step import omit_key_listing
 from quorate.runbooks.row import Outcome
 from tests.support.cluster.demo_cluster import LIVE
 from tests.support.demo_plans import plan_with_authentication

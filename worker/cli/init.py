@@ -38,8 +38,9 @@ lazy from worker.service.setup.findings import (
     is_default_inventory,
     list_findings,
 )
-lazy from worker.service.setup.options import InitFlags, ask_for_webhook
+lazy from worker.service.setup.options import InitFlags
 lazy from worker.service.setup.store import StoreFlags
+lazy from worker.service.setup.webhook import ask_for_webhook
 
 AGENT_IDENTITY = "agent"
 PARAMETER_BY_WORD = {"--cluster": "cluster", "--age-key": "age_key", "--store": "store", "@HOST": "address"}

@@ -10,8 +10,8 @@ from worker.cli.common.output import OutputForm
 from worker.cli.views.terminal import get_columns
 lazy from worker.cli.views.page import render_names, render_page
 lazy from worker.service.json.page import build_page_answer, build_page_list
-lazy from worker.service.kit import list_pages
 lazy from worker.service.pages import read_page_index
+lazy from worker.service.wheels import list_pages
 
 PageName = Annotated[
     str,

@@ -31,7 +31,7 @@ from worker.daemon.record_exchange import RecordExchange, make_heads_reader
 from worker.daemon.state_guard import StateGuard
 from worker.daemon.temporal.leadership import DaemonLeadership, DaemonLease, run_candidate
 from worker.daemon.temporal.namespace import build_worker_identity, claim_names, is_shared, refuse_collisions
-from worker.daemon.temporal.registry import refuse_incompatible_operations
+from worker.daemon.temporal.replay_check import refuse_incompatible_operations
 from worker.daemon.temporal.schedules import ScheduleKeeper
 from worker.daemon.temporal.server_connection import connect_to_server
 from worker.daemon.temporal.task_queues import GRACE, build_workers

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.backup.backup_verification import KEPT_FOLDER, VerifyActivities
+from activities.backup.backup_verification import VerifyActivities
+from activities.backup.log_proof import KEPT_FOLDER
 from quorate.backup_runbooks.verify import DueVerifications, VerifyRequest, VerifyResult, VerifyStepInput
 from quorate.continuous.changes import Change, Transaction
 from tests.fakes.etcd import FakeCluster

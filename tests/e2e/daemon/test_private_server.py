@@ -17,8 +17,7 @@ from tests.support.cli.terminal_session import run_on_terminal
 from tests.support.e2e.quorate_cli import QuorateCli, install_for_one_member
 from tests.support.monitoring.webhook_server import run_webhook_server
 from tests.support.waiting import wait_until
-from worker.runtime import temporal_server
-from worker.runtime import temporal_server as server_access
+from worker.runtime import server_access, temporal_server
 from worker.state.state_directory import is_own_directory
 
 pytestmark = pytest.mark.server

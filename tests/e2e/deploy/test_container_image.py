@@ -53,7 +53,7 @@ def test_image_has_ssh_and_pages_but_no_root_and_no_development_tools(image: str
 
 @pytest.mark.parametrize(("network", "is_private"), [("bridge", True), ("host", False)])
 def test_only_a_container_with_its_own_network_counts_as_private(image: str, network: str, is_private: bool) -> None:
-    script = "import pathlib, worker.runtime.temporal_server as a; print(a.needs_statement(pathlib.Path('state')))"
+    script = "import pathlib, worker.runtime.server_access as a; print(a.needs_statement(pathlib.Path('state')))"
     options = (*LOCKED_DOWN, f"--network={network}", "--entrypoint=python")
     assert run_docker("run", "--rm", *options, image, "-c", script) == str(not is_private)
 

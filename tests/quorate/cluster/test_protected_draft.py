@@ -8,7 +8,7 @@ import pytest
 from activities.adapters.crypto.signatures import SshSignatures
 from quorate.cluster.discovery.backup_settings import Protection
 from quorate.cluster.discovery.credential_files import DraftValue, build_tls_values
-from quorate.cluster.discovery.etcd_settings import explain_lost_data, list_cluster_names, list_signers
+from quorate.cluster.discovery.earlier_backups import explain_lost_data, list_cluster_names, list_signers
 from quorate.cluster.discovery.inventory_draft import DraftInput, draft_inventory
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.models import Cluster

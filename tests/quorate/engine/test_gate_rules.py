@@ -9,7 +9,7 @@ from quorate.engine.plan import split_gates
 from quorate.undelete.exact_gates import SOURCE_RULE, RecordSource
 from tests.support.backup.manifests import manifest
 from tests.support.repository import ROOT
-from worker.service.kit import PACKAGES
+from worker.service.wheels import PACKAGES
 
 
 def test_override_passes_only_the_gates_that_allow_it() -> None:

@@ -26,8 +26,8 @@ from quorate.restore.extra_steps import (
     WRITTEN_REVISIONS,
     compute_revision_mark,
     find_overtaken_mark,
-    keep_approved_listing,
 )
+from quorate.restore.key_listing_step import keep_approved_listing
 from quorate.restore.runbook import RESTORE_STEPS, plan_restore
 from tests.support.backup.manifests import manifest
 from tests.support.cluster.demo_cluster import LIVE, etcd_status

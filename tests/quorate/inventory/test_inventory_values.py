@@ -8,9 +8,9 @@ import pytest
 from quorate.backup.request import dump_cluster_inventory
 from quorate.common.errors import BadInput
 from quorate.inventory.fields import parse_duration_s
+from quorate.inventory.member_removal import remove_members
 from quorate.inventory.models import Cluster
 from quorate.inventory.parser import parse_files, parse_inventory
-from quorate.inventory.writer import remove_members
 from tests.support.cli.in_process_cli import Capture, InProcessCli
 from tests.support.cluster.demo_cluster import INVENTORY
 

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from quorate.common.errors import BadInput
+from quorate.inventory.member_removal import remove_members
 from quorate.inventory.parser import parse_inventory
-from quorate.inventory.writer import remove_members
 from quorate.node.facts.file_listing import build_file_listing, parse_file_listing
 from quorate.node.flags.flag_edit import SettingsEdit, plan_edit, set_flag
 from quorate.node.supervision.process_restart import ProcessRestart

@@ -26,7 +26,7 @@ from quorate.rolling.update_member import ADDRESS_GATES, SIGNER_RULE
 from quorate.rolling.upgrade_gates import UPGRADE_GATES
 from quorate.undelete.runbook import UNDELETE_GATES
 from tests.support.repository import ROOT
-from worker.service.kit import PACKAGES
+from worker.service.wheels import PACKAGES
 
 GATE_TABLES: dict[str, GateTable[Any]] = {
     "restore": (*RESTORE_GATES, *SITE_GATES, LEAVE_RULE, UNTRIED_RULE),

@@ -2,8 +2,8 @@
 
 from functools import cache
 
-from worker.service.kit import list_pages
 from worker.service.pages import PageIndex, read_page_index
+from worker.service.wheels import list_pages
 
 
 @cache

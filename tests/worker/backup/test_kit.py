@@ -33,7 +33,8 @@ from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
 from worker.inventory_file import load_settings
 from worker.runtime.wiring import Wiring
-from worker.service.kit import PACKAGES, build_wheel, export_kit, list_kept_tools, open_kit
+from worker.service.kit import export_kit, list_kept_tools, open_kit
+from worker.service.wheels import PACKAGES, build_wheel
 
 pytestmark = pytest.mark.server  # slow: each packs all that is installed
 DAY_S = 86400.0

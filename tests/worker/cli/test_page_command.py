@@ -13,8 +13,8 @@ from tests.support.cli.page_ids import list_findings, list_gates
 from tests.support.repository import ROOT
 from worker.__main__ import run_command_line
 from worker.cli.views.page import CODE_BLOCK, render_page, render_part
-from worker.service.kit import list_pages
 from worker.service.pages import LINK, PagePart, read_page_index, split_pages
+from worker.service.wheels import list_pages
 
 pytestmark = pytest.mark.slow
 

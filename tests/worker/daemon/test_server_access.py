@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from quorate.common.advice import advise, decode_advice
-from worker.runtime.temporal_server import (
+from worker.runtime.server_access import (
     HOST_PID_NAMESPACE,
     SYSCTL_FILE,
     advise_private_server,

@@ -10,7 +10,7 @@ from quorate.common.errors import OtherVersion
 from quorate.engine.operation import OperationRequest
 from tests.support.cluster.demo_cluster import inventory
 from tests.support.restore.restore_on_fakes import RestoreOnFakes, wait_for_hold, wait_for_phase
-from worker.daemon.temporal.registry import refuse_incompatible_operations
+from worker.daemon.temporal.replay_check import refuse_incompatible_operations
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient
 from workflows.backup import Backup

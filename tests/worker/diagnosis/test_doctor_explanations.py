@@ -14,8 +14,8 @@ from quorate.kubernetes.api_health import describe_failed_checks
 from tests.support.cluster.demo_cluster import INVENTORY, inventory
 from tests.support.repository import ROOT
 from worker.service.doctor.protection import check_key_files
-from worker.service.kit import list_pages
 from worker.service.pages import read_page_index
+from worker.service.wheels import list_pages
 
 CHECK_ID = re.compile(r'(?:DoctorCheck|run_check|build_warning|build_failure)\(\s*"([\w-]+)"')
 

@@ -17,8 +17,8 @@ from tests.support.repository import ROOT
 from worker.service import defrag, preflight
 from worker.service.backup.pull import CheckedSnapshot
 from worker.service.json import drills, plans, schedules
-from worker.service.kit import list_pages
 from worker.service.pages import read_page_index
+from worker.service.wheels import list_pages
 
 DOCS = sorted((ROOT / "docs").rglob("*.md"))
 INDEX = ROOT / "docs/README.md"

@@ -9,7 +9,7 @@ from quorate.common.errors import BadInput
 from quorate.inventory.parser import parse_inventory
 from tests.support.cluster.demo_cluster import INVENTORY
 from worker.service.setup.findings import add_to_git_ignore
-from worker.service.setup.options import add_webhook, parse_webhook
+from worker.service.setup.webhook import add_webhook, parse_webhook
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from worker.cli.views.terminal import get_columns, prepare_for_terminal, wrap_te
 from worker.service.inputs import check_confirmed_name
 lazy from worker.inventory_file import Settings
 lazy from worker.runtime.daemon_status import is_daemon_running
-lazy from worker.runtime.temporal_server import OPEN_SERVER_RISK, needs_statement, record_statement
+lazy from worker.runtime.server_access import OPEN_SERVER_RISK, needs_statement, record_statement
 
 # Let a person confirm a change with the name of the cluster.
 

@@ -11,8 +11,8 @@ from worker.console.request import ConsoleRequest
 from worker.console.routes import Page
 from worker.service.answer import Answer
 from worker.service.json.page import build_page_answer, build_page_list
-from worker.service.kit import list_pages
 from worker.service.pages import PageIndex, read_page_index
+from worker.service.wheels import list_pages
 
 
 @cache

@@ -39,7 +39,7 @@ from worker.key_checks import advise_chmod, describe_readable_key
 from worker.runtime.boot_unit import find_boot_unit
 from worker.runtime.daemon_status import is_daemon_running
 from worker.runtime.namespace_ownership import read_ownership
-from worker.runtime.temporal_server import is_in_container
+from worker.runtime.server_access import is_in_container
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, InventoryLine, build_warning
 from worker.service.server_query import query_server_or_none

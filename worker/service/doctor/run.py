@@ -28,8 +28,9 @@ from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, InventoryLine, advise_editing_inventory, build_warning, run_check
 from worker.service.doctor.credentials import check_api_machine, check_certificates
 from worker.service.doctor.diagnosis import check_usable, choose_next_command, diagnose_clusters
+from worker.service.doctor.link import check_link
 from worker.service.doctor.machine import check_own_machine
-from worker.service.doctor.node import check_etcd, check_jump_host, check_link, check_node
+from worker.service.doctor.node import check_etcd, check_jump_host, check_node
 from worker.service.doctor.protection import (
     check_change_log,
     check_key_files,

@@ -12,7 +12,7 @@ from worker.service.threads import start_thread
 lazy from activities.adapters.local.credential_files import LocalCredentialFiles
 lazy from quorate.engine.operation import OperationResult
 lazy from quorate.engine.plan import Plan
-lazy from quorate.inventory.writer import remove_members
+lazy from quorate.inventory.member_removal import remove_members
 lazy from quorate.rolling.scale import REMOVE_STEP
 lazy from worker.inventory_file import Settings, parse_edited_inventory
 lazy from worker.runtime.store_wiring import CLI_CHAIN

@@ -27,7 +27,7 @@ from quorate.cluster.discovery.credential_files import (
     list_kubeconfig_copies,
     list_tls_copies,
 )
-from quorate.cluster.discovery.etcd_settings import explain_lost_data, has_stored_tool, is_broken
+from quorate.cluster.discovery.earlier_backups import explain_lost_data, has_stored_tool, is_broken
 from quorate.cluster.discovery.inventory_addition import InventoryContent, add_cluster, follow_rules, keep_discovered
 from quorate.cluster.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
 from quorate.cluster.discovery.node_survey import VisitedNode, find_supervisor

@@ -12,7 +12,7 @@ from activities.path_checks import path_exists
 from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.signatures import UntrustedBackup, list_untrusted_backups
 from quorate.backup.signers import describe_unlisted_signer
-from quorate.cluster.discovery.etcd_settings import Signer, list_signers
+from quorate.cluster.discovery.earlier_backups import Signer, list_signers
 from quorate.common.errors import BadInput, QuorateError
 from quorate.common.ssh_signatures import format_fingerprint
 from quorate.inventory.fields import ResourceName

@@ -21,7 +21,7 @@ from quorate.cluster.discovery.backup_settings import (
     parse_directory_address,
     parse_s3_address,
 )
-from quorate.cluster.discovery.etcd_settings import list_cluster_names
+from quorate.cluster.discovery.earlier_backups import list_cluster_names
 from quorate.common.errors import BadInput, QuorateError
 from quorate.common.times import format_utc_minute
 from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
