@@ -247,11 +247,14 @@ DUE: dict[str, Ending] = {  # with workers of their own
 
 
 async def main(directory: Path, *names: str) -> None:
+    endings = {**ENDINGS, **ONE_FIRST, **FENCED, **DUE}
+    if unknown := sorted(set(names) - endings.keys()):
+        sys.exit(f"tests/record.py has no ending {', '.join(unknown)}")
     environment = await WorkflowEnvironment.start_local(
         dev_server_existing_path=str(TEMPORAL.path("temporal")), data_converter=pydantic_data_converter
     )
     async with environment:
-        for name, ending in {**ENDINGS, **ONE_FIRST, **FENCED, **DUE}.items():
+        for name, ending in endings.items():
             if names and name not in names:
                 continue
             with tempfile.TemporaryDirectory() as root:

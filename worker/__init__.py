@@ -1,1 +1,1 @@
-"""The process and its front ends. Only this package reads the environment, and only its commands print or exit."""
+"""The process and its front ends. It reads the settings of the environment, and it alone prints or exits."""

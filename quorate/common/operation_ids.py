@@ -5,6 +5,7 @@ import re
 from ulid import ULID, base32
 
 ULID_LETTERS = base32.ENCODE
+TIME_LETTERS = 10
 SAFE_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,99}")
 
 
@@ -20,8 +21,10 @@ def format_operation_id(kind: str, at_ms: int, chance: int) -> str:
 
 def parse_operation_time(operation: str) -> float:
     """Read the start time in seconds from the first ten letters of the ULID; ValueError if there is none."""
-    time_letters = operation.rpartition("-")[2][:10].zfill(10)
-    return ULID.from_str(time_letters.ljust(26, "0")).timestamp
+    time_letters = operation.rpartition("-")[2][:TIME_LETTERS]
+    if not set(time_letters) <= set(ULID_LETTERS):  # the library also takes small letters, as in a folder's name
+        raise ValueError(f"{operation} has no ULID")
+    return ULID.from_str(time_letters.zfill(TIME_LETTERS).ljust(26, "0")).timestamp
 
 
 # The id that a plan and a result give to the data of a member, as long as no store has a snapshot of it.

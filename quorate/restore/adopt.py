@@ -1,4 +1,4 @@
-"""The runbook `adopt`: take over an operation whose plan and progress only the nodes still hold.
+"""The command `adopt`: take over an operation whose plan and progress only the nodes still hold.
 
 The driver begins a step on a node only when all nodes have completed the previous one. So the latest claim of any
 node tells where the operation stands.

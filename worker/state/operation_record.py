@@ -10,7 +10,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from activities.path_checks import is_directory, path_exists
-from quorate.common.operation_ids import parse_operation_time
+from quorate.common.operation_ids import TIME_LETTERS, parse_operation_time
 from quorate.engine.record_layout import CLUSTER_FILE, OUTCOME_KEY
 lazy from quorate.engine.operation_records import get_type_adapter
 lazy from quorate.engine.plan import Plan
@@ -82,7 +82,7 @@ def read_operation_cluster(directory: Path) -> str:
 def parse_start_time(operation: str) -> float:
     """Parse the start time from the operation's id; 0 if it contains no ULID."""
     try:
-        return parse_operation_time(operation)
+        return parse_operation_time(operation) if len(operation.rpartition("-")[2]) >= TIME_LETTERS else 0.0
     except ValueError:
         return 0.0
 

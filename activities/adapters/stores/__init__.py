@@ -1,1 +1,1 @@
-"""S3, Azure and a directory. Only this folder and `quorate/inventory/stores.py` know the kind of a store."""
+"""S3, Azure and a directory. Beside this folder, only the inventory and its draft know the kind of a store."""

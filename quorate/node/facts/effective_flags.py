@@ -9,7 +9,6 @@ import base64
 import re
 import shlex
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, field
 from posixpath import normpath
 from typing import Any
@@ -232,6 +231,7 @@ def parse_arguments(argv: tuple[str, ...]) -> dict[str, str]:
 # Read and compare the values of flags by their meaning to etcd, not by their spelling.
 
 BOOLEAN_VALUES = {"t": "1", "true": "1", "f": "0", "false": "0"}  # as Go parses them; 1 and 0 are valid too
+GO_DURATION = re.compile(r"(\d+(\.\d+)?(ns|us|µs|ms|s|m|h))+")  # the library also takes days, and etcd does not
 V2_FLAG = "enable-v2"
 V2_NOTE = f"etcd runs with --{V2_FLAG}: keys of the v2 API are in no snapshot, and a restore removes them"
 V2_REMOVED_IN = (3, 6, 0)  # later versions ignore the setting in a variable or a file
@@ -250,9 +250,8 @@ def normalize_flag_value(value: str) -> object:
         return frozenset(normalize_url(each) for each in text.split(",") if each.strip())
     if text.startswith("/"):
         return normalize_path(text)
-    if text[:1].isdigit() and text[-1].isalpha():
-        with suppress(durationpy.DurationError):
-            return durationpy.from_str(text).total_seconds()
+    if GO_DURATION.fullmatch(text):
+        return durationpy.from_str(text).total_seconds()
     return BOOLEAN_VALUES.get(text.lower(), text)
 
 

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from quorate.common.errors import BadInput
-from quorate.common.operation_ids import format_operation_id
+from quorate.common.operation_ids import format_operation_id, parse_operation_time
 from quorate.common.times import format_utc_time, format_zoned_time, parse_past_time
 from quorate.continuous.moment_choice import MomentChoice, parse_moment_choice
 from worker.service.backup.snapshot_import import parse_snapshot_time
@@ -186,3 +186,9 @@ def test_ambiguous_abbreviation_of_the_own_zone_means_that_zone() -> None:
 @pytest.mark.parametrize("text", ["2024-03-01", "20240301", "2024-W09-5", "2024-03-01 00", "1 Mar 2024 01:00 CET"])
 def test_time_of_an_import_is_in_utc_and_may_be_a_date(text: str) -> None:
     assert parse_snapshot_time(text) == datetime(2024, 3, 1, tzinfo=UTC).timestamp()
+
+
+@pytest.mark.parametrize("name", ["restore-test", "restore-01jd0000000000000000000000"])
+def test_name_without_a_ulid_has_no_time(name):
+    with pytest.raises(ValueError, match="has no ULID"):
+        parse_operation_time(name)

@@ -21,7 +21,14 @@ def test_differently_written_flag_values_are_equal(one: str, other: str) -> None
 
 @pytest.mark.parametrize(
     ("one", "other"),
-    [("https://a:2380", "http://a:2380"), ("/var/lib/etcd", "/var/lib/etcd2"), ("5m", "5s"), ("8", "80"), ("a", "A")],
+    [
+        ("https://a:2380", "http://a:2380"),
+        ("/var/lib/etcd", "/var/lib/etcd2"),
+        ("5m", "5s"),
+        ("8", "80"),
+        ("a", "A"),
+        ("24h", "1d"),
+    ],
 )
 def test_flag_values_with_other_meaning_are_different(one: str, other: str) -> None:
     assert not is_same_value(one, other)

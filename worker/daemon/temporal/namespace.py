@@ -77,7 +77,8 @@ async def find_other_inventory(
     client, identities = operations.client, await operations.list_pollers(ownership.names)
     _, own_owner, own_nodes = build_worker_identity(settings, ownership).split()
     for identity in identities:
-        process, owner, other_nodes = identity.split()
+        # The identity of a poller may be any text, and the server remembers it for minutes.
+        process, owner, other_nodes = (*identity.split(), own_owner, own_nodes)[:3]
         if owner != own_owner and other_nodes != own_nodes:
             return f"its daemon is {process}"
     for schedule_id in await list_schedule_ids(client, ownership.names):

@@ -37,6 +37,7 @@ from activities.rolling.member_restart import RestartActivities
 from activities.rolling.membership_changes import KubeadmActivities, MembershipActivities, NewNodeActivities
 from activities.rolling.rolling_cluster import RollingServices
 from activities.rolling.version_change import UpgradeActivities
+from quorate.engine.procedure import load_procedure
 from quorate.runbooks.table import list_runbooks
 from worker.daemon.own_checks import build_check_activities
 from worker.runtime.temporal_connection import order_search_attributes
@@ -55,6 +56,8 @@ WORKFLOWS = (
     PlanQueryWorkflow,
     RehearsalQueryWorkflow,
 )
+# The daemon loads every planner now: files that are replaced while it runs are of another version.
+PROCEDURES = tuple(map(load_procedure, list_runbooks()))
 BACKUP_WORKFLOWS = tuple(WORKFLOW_BY_RUNBOOK[runbook.name] for runbook in list_runbooks() if runbook.moves_backups)
 
 
