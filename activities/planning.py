@@ -48,7 +48,7 @@ from quorate.remote.command import Node, build_node
 from quorate.remote.sudo_log import require_sudo_consent
 from quorate.restore import lay, replace_member, tidy
 from quorate.restore.distributions import UNTRIED_GATE, add_untried_gate
-from quorate.restore.longer_look import LONGER_LOOK_OPTION
+from quorate.restore.longer_timeout import LONGER_LOOK_OPTION
 from quorate.restore.site.node_files import HOSTNAME_FILE, list_kubelet_credentials, require_old_hostname
 from quorate.restore.tidy import LeftoverDecision
 from quorate.rolling import maintain, rotate_certificates

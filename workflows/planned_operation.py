@@ -29,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.plan import Plan
     from quorate.engine.plan_differences import find_void_reason
     from quorate.restore.adopt import list_finished_steps
-    from quorate.restore.outage import describe_unsent_objects, measure_restore
+    from quorate.restore.durations import describe_unsent_objects, measure_restore
     from quorate.runbooks.row import Outcome
     from workflows import timeouts
     from workflows.child_operations import format_error

@@ -13,10 +13,10 @@ with workflow.unsafe.imports_passed_through():
     from quorate.engine.options import RestoreOptions
     from quorate.engine.plan import HoldChoice, Plan
     from quorate.engine.step_results import ClientWrites, Delivery, KeyListing, Leftover, TakenSnapshot
+    from quorate.restore.durations import SENDING_STEPS, close_loss_account, measure_client_outage
     from quorate.restore.join_recovery import describe_left_out, describe_uncompared_keys
     from quorate.restore.key_listing_step import keep_approved_listing
     from quorate.restore.moments import DISCARD_FOLD_STEP, FOLD_STEP
-    from quorate.restore.outage import SENDING_STEPS, close_loss_account, measure_client_outage
     from quorate.restore.runbook import RUNBOOK, UPLOAD_STEP
     from quorate.restore.undo import describe_data_locations, describe_silenced_members
     from quorate.runbooks.row import Outcome

@@ -9,7 +9,7 @@ from functools import partial
 from activities.attempt import AttemptThreads, show_transfer
 from activities.backup.member_comparison import start_cache_warm_up
 from activities.cluster.queries import try_asking
-from activities.continuous.quota_guard import QuotaGuard
+from activities.continuous.snapshot_stream import QuotaGuard
 from activities.engine.services import Services
 from activities.streams.pipeline import RateLimit, StreamGuards, run_both
 from quorate.backup.request import BackupRequest

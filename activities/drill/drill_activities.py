@@ -17,7 +17,6 @@ from quorate.common.converge import Decide, Receipt
 from quorate.common.errors import NoAnswer, QuorateError, Unreachable
 from quorate.diagnosis.change_log import estimate_least_loss
 from quorate.drill import steady_state
-from quorate.drill import steady_state as fault_effects
 from quorate.drill.faults import (
     CONTAINER_MARKS,
     DRILL_OPERATION,
@@ -129,10 +128,10 @@ class DrillActivities:
         deadline = step.start_deadline(task.hold_s)
         while not deadline.is_over:
             looks.append(self._glance(task))
-            if why := fault_effects.find_stop_condition(looks, task.request.scenario.stop_when.writes_fail):
-                return WatchResult(fault_effects.run_fault_checks(task.expect, task.victim, looks, task.when), why)
+            if why := steady_state.find_stop_condition(looks, task.request.scenario.stop_when.writes_fail):
+                return WatchResult(steady_state.run_fault_checks(task.expect, task.victim, looks, task.when), why)
             deadline.pause(f"{len(looks)} observations, {deadline.left_s:.0f} s left", POLL_S)
-        return WatchResult(fault_effects.run_fault_checks(task.expect, task.victim, looks, task.when))
+        return WatchResult(steady_state.run_fault_checks(task.expect, task.victim, looks, task.when))
 
     @define_step("drill.lift")
     def lift(self, step: StepContext[FaultInput]) -> Receipt:

@@ -26,7 +26,6 @@ from quorate.backup.signers import TrustedSigners, read_signer
 from quorate.common.errors import Corrupt, Denied, Failed, QuorateError, Refusal
 from quorate.common.input_files import decode_file_text
 from quorate.drill import site_proof
-from quorate.drill import site_proof as site_listeners
 from quorate.drill.prove import ProveRequest, ProveResult, ProveStepInput
 from quorate.drill.runbook import DrillRequest, DrillStepInput, SiteProofResult
 from quorate.drill.sandbox.etcd_server import describe_counts, parse_range_answer
@@ -148,8 +147,8 @@ class SiteProof:
         first, laid, tls_files = move.new[0], all_files[0], dict[str, bytes]()
         if not settings.distribution:  # a distribution issues its certificates itself
             template, rewrite_flags = bundle.nodes[first.template], AddressRewrite(move, first).rewrite_flags
-            site_listeners.require_known_certificate(first, template.flags.get(ETCD_PROGRAM, {}))
-            tls_files = site_listeners.select_tls_files(
+            site_proof.require_known_certificate(first, template.flags.get(ETCD_PROGRAM, {}))
+            tls_files = site_proof.select_tls_files(
                 laid,
                 etcd_flags=rewrite_flags(template.flags.get(ETCD_PROGRAM, {})),
                 api_flags=rewrite_flags(template.flags.get(API_SERVER_PROGRAM, {})),
@@ -157,11 +156,11 @@ class SiteProof:
             target = build_etcd_target(settings, settings.members[0])
             made = make_credentials(site_proof.OWN_CREDENTIALS, target, "", template, laid, authorities)
             if target.cert in made:
-                tls_files[site_listeners.OWN_CERTIFICATE_FILE] = made[target.cert]
-                tls_files[site_listeners.OWN_KEY_FILE] = made[target.key]
+                tls_files[site_proof.OWN_CERTIFICATE_FILE] = made[target.cert]
+                tls_files[site_proof.OWN_KEY_FILE] = made[target.key]
             certificates = dict.fromkeys(each for text in authorities.texts for each in find_certificates(text))
             trusted = (each for each in certificates if (read := authorities.reader.read(each)) and read.authority)
-            tls_files[site_listeners.AUTHORITIES_FILE] = "\n".join(trusted).encode()
+            tls_files[site_proof.AUTHORITIES_FILE] = "\n".join(trusted).encode()
         self.observed["files"] = ", ".join(
             f"{len(files.paths)} files for {each.host}" for each, files in zip(move.new, all_files, strict=True)
         )

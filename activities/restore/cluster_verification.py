@@ -43,7 +43,7 @@ from quorate.kubernetes.admission_fence import BINDING_KEY
 from quorate.node.data.data_directory import build_digest_command, list_undecided_nodes
 from quorate.ports import EtcdClient
 from quorate.remote.command import Ticket
-from quorate.restore.extra_steps import find_overtaken_mark
+from quorate.restore.canary_writes import find_overtaken_mark
 
 POLL_S = 0.1
 RECONNECT_S = 5.0  # longer than an election

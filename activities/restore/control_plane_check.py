@@ -26,8 +26,8 @@ from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.log_errors import build_error_query, choose_cause_line
 from quorate.ports import ApiServerClient, ControllerLease, KubeNode
 from quorate.restore import join_recovery
+from quorate.restore.durations import describe_unreadable_secrets
 from quorate.restore.former_members import list_url_hosts
-from quorate.restore.outage import describe_unreadable_secrets
 
 POLL_S = 0.25
 BLAME_S = 20.0  # a server that lacks nothing is ready long before

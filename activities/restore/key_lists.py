@@ -54,7 +54,7 @@ from quorate.etcd.members import EtcdStatus, EtcdTarget
 from quorate.etcd.revision_clock import DENSE_SPAN_S, RevisionSample
 from quorate.ports import EtcdClient
 from quorate.remote.command import Command, Node
-from quorate.restore.outage import USUAL_COMPRESSION
+from quorate.restore.durations import USUAL_COMPRESSION
 
 PAGE_BYTES = 16 << 20  # approximate size of the values that a member holds in memory for one page
 LIST_S, LOG_S = 20.0, 15.0

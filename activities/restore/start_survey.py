@@ -24,7 +24,7 @@ from activities.cluster.snapshot_files import SnapshotFiles
 from activities.cluster.survey import ClusterSurveyor, ignore_message
 from activities.continuous.fold_file import open_database_copy
 from activities.continuous.moment_snapshot import open_snapshot
-from activities.continuous.quota_guard import read_guarded_snapshot
+from activities.continuous.snapshot_stream import read_guarded_snapshot
 from quorate.backup.catalogue import Manifest
 from quorate.cluster.data_source import AssumedBackup
 from quorate.cluster.state import NOT_ASKED, NotAsked

@@ -74,6 +74,7 @@ from quorate.remote.command import Command, Node, build_node
 from quorate.remote.sudo_log import build_sudo_log_refusal
 from quorate.restore import lay
 from quorate.restore.distributions import require_no_other_servers
+from quorate.restore.durations import RestoreVolume, estimate_restore, estimate_stored_bytes, is_link_the_limit
 from quorate.restore.first_member import describe_order, plan_first_member
 from quorate.restore.former_members import (
     RemovedMember,
@@ -84,7 +85,6 @@ from quorate.restore.former_members import (
 )
 from quorate.restore.gates import list_doubtful_versions, list_restore_gates
 from quorate.restore.moments import find_newer_moment, offer_moment_before_shrink
-from quorate.restore.outage import RestoreVolume, estimate_restore, estimate_stored_bytes, is_link_the_limit
 from quorate.restore.runbook import RestoreContext, approve_restore_plan, build_restore_context, plan_restore
 from quorate.restore.sources import (
     FileSource,

@@ -38,7 +38,7 @@ from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.ports import EtcdClients, KubeObjectClient
 from quorate.remote.command import Command, Node, build_node
 from quorate.undelete.exact_gates import ADMIN_BINDING_KEY, SUPER_ADMIN_FILE, ControlNode, offer_admin_binding
-from quorate.undelete.exact_way import get_lease_holder, restart_costs_quorum
+from quorate.undelete.fence_choice import get_lease_holder, restart_costs_quorum
 from quorate.undelete.obstacles import Right
 from quorate.undelete.record_keys import DecryptRecord, RecordKeys
 from quorate.undelete.runbook import UndeleteStepInput

@@ -30,7 +30,7 @@ from quorate.node.supervision.supervised_processes import SupervisedProcess
 from quorate.ports import KubeObjectClient
 from quorate.remote.command import Node
 from quorate.undelete.exact_gates import ControlNode
-from quorate.undelete.exact_way import get_lease_holder, select_leading_nodes
+from quorate.undelete.fence_choice import get_lease_holder, select_leading_nodes
 from quorate.undelete.runbook import UndeleteStepInput
 
 TIMER_S = 90  # the fence has twice as long

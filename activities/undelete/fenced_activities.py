@@ -14,7 +14,7 @@ from activities.undelete.former_records import FormerRecords
 from activities.undelete.live_objects import LiveObjects
 from quorate.common.converge import Heartbeat
 from quorate.common.errors import Failed, Unreachable
-from quorate.undelete.exact_way import build_fence_scope, choose_watch_s
+from quorate.undelete.fence_choice import build_fence_scope, choose_watch_s
 from quorate.undelete.runbook import UndeleteStepInput, encode_undeleted_objects
 
 RENEWAL_S = 30.0

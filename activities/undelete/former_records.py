@@ -15,7 +15,7 @@ from activities.continuous.fold_file import (
     open_database_copy,
     open_value_cache,
 )
-from activities.continuous.quota_guard import read_guarded_snapshot
+from activities.continuous.snapshot_stream import read_guarded_snapshot
 from activities.engine.services import Services
 from activities.engine.step_context import StepContext
 from activities.streams.snapshot_reader import read_snapshot

@@ -26,7 +26,7 @@ from quorate.kubernetes.api_health import find_dead_webhook
 from quorate.node.controllers import find_controller_manager
 from quorate.remote.sudo_log import require_sudo_consent
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE
-from quorate.undelete.exact_way import ExactWay, WayFacts, choose_way, list_addon_parts
+from quorate.undelete.fence_choice import ExactWay, WayFacts, choose_way, list_addon_parts
 from quorate.undelete.obstacles import Right
 from quorate.undelete.runbook import WRITES_RULE, get_choice, list_undelete_gates, plan_undelete
 

@@ -21,7 +21,7 @@ from quorate.etcd.key_ranges import GuardedWrite, StoredRecord, split_into_batch
 from quorate.etcd.routine_keys import UNDO_KEY, is_heartbeat_key
 from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.manifest_cleanup import list_field_managers
+from quorate.kubernetes.object_cleanup import list_field_managers
 from quorate.ports import EtcdClient
 from quorate.undelete.comparison import (
     CONTAINER_KINDS,
@@ -34,7 +34,7 @@ from quorate.undelete.comparison import (
     is_unfinished,
     name_volume,
 )
-from quorate.undelete.exact_way import list_owners_first
+from quorate.undelete.fence_choice import list_owners_first
 from quorate.undelete.record_keys import SEALED_FIELD
 
 READABLE_S, READ_POLL_S = 30.0, 0.1  # an API server needs a moment to serve a definition

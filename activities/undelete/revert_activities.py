@@ -20,7 +20,7 @@ from quorate.engine.undeletion import Omission, RevertedItems, RevertItem
 from quorate.etcd.key_ranges import GuardedWrite, StoredRecord
 from quorate.kubernetes.encryption import is_encrypted
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.manifest_cleanup import list_field_managers
+from quorate.kubernetes.object_cleanup import list_field_managers
 from quorate.kubernetes.object_content import (
     FieldDifference,
     build_replacement,

@@ -23,7 +23,7 @@ from quorate.engine.undeletion import ObjectName, Omission, UndeletedObjects, Un
 from quorate.kubernetes.api_health import find_called_service, find_dead_webhook
 from quorate.kubernetes.claim_volumes import give_up_volume, is_claim_of
 from quorate.kubernetes.kinds import KubeObject
-from quorate.kubernetes.manifest_cleanup import CREATING_MANAGER, drop_fields, list_address_fallbacks
+from quorate.kubernetes.object_cleanup import CREATING_MANAGER, drop_fields, list_address_fallbacks
 from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
 from quorate.ports import ObjectStores

@@ -13,7 +13,7 @@ from typing import Any
 from quorate.continuous.changes import Change, Transaction
 from quorate.continuous.object_keys import ObjectKey
 from quorate.kubernetes.kinds import RESOURCE_NAMES, KubeObject, get_controller, get_labels
-from quorate.kubernetes.manifest_cleanup import QUORATE_MANAGERS, USER_MANAGERS, list_field_managers
+from quorate.kubernetes.object_cleanup import QUORATE_MANAGERS, USER_MANAGERS, list_field_managers
 from quorate.kubernetes.object_content import (
     REPLICAS,
     SYSTEM_MANAGERS,

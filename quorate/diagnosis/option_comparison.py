@@ -7,7 +7,7 @@ from quorate.common.released_strings import parse_option_source
 from quorate.diagnosis.recovery_sources import SUSPECT_OPTION
 from quorate.engine.plan import Plan
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.restore.longer_look import LONGER_LOOK_OPTION
+from quorate.restore.longer_timeout import LONGER_LOOK_OPTION
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 
 # These options prepare a recovery or examine the cluster. They lose nothing, but they replace no restore.

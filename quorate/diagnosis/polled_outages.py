@@ -20,7 +20,7 @@ from quorate.diagnosis.quorum import count_answering_voters
 from quorate.etcd.members import EtcdStatus, MemberStatuses, compute_quorum
 from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.models import Cluster
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     NO_QUORUM_OUTCOME,
     NO_WRITES_OUTCOME,
     UNREACHABLE_OUTCOME,

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from quorate.backup.catalogue import Setback
 from quorate.cluster import history, late_answers
-from quorate.cluster import late_answers as unreadable_members
 from quorate.cluster.history import find_cluster_setback
 from quorate.cluster.lost_data import list_lone_servers
 from quorate.cluster.outage_causes import advise_rotation
@@ -51,9 +50,7 @@ def get_quorum_state(case: DiagnosisContext) -> str:
         return "holds" if len(seen.cluster_ids) <= 1 or find_majority_cluster_id(seen) else "unknown"
     if not case.settings.has_nodes:
         return "lost" if is_majority_leaderless(seen) else "unknown"
-    hidden = (
-        seen.hides_majority or case.closed_members or unreadable_members.find_unreadable_members(case.settings, seen)
-    )
+    hidden = seen.hides_majority or case.closed_members or late_answers.find_unreadable_members(case.settings, seen)
     return "unknown" if hidden or late_answers.is_quorum_undecided(case.settings, seen) else "lost"
 
 
@@ -227,12 +224,10 @@ def diagnose_quorum_lost(case: DiagnosisContext) -> Iterator[Finding]:
         or (case.frozen and not case.claim and find_thaw_problem(case))
     ):
         return
-    if reason := unreadable_members.describe_unreadable_members(case.settings, seen):
+    if reason := late_answers.describe_unreadable_members(case.settings, seen):
         message = f"the state of the cluster is unknown: {reason}"
         evidence = "the cluster may be serving: do NOT restore before its answers can be read"
-        renews = (
-            unreadable_members.has_own_certificate_expired(case.settings, seen) and not case.settings.distribution
-        )
+        renews = late_answers.has_own_certificate_expired(case.settings, seen) and not case.settings.distribution
         advice = advise_rotation(case.name) if renews else advise("doctor", case.name)
         yield Finding("unreadable", "FAIL", message, evidence, advice)
         return

@@ -25,8 +25,6 @@ from quorate.diagnosis import (
     quorum,
     silent_nodes,
 )
-from quorate.diagnosis import config_advice as versions
-from quorate.diagnosis import membership as left_out_nodes
 from quorate.diagnosis.advisor import CONSEQUENCES
 from quorate.diagnosis.backups import diagnose_ca_key_choice, diagnose_restore_tools, diagnose_single_stores
 from quorate.diagnosis.context import DiagnosisContext
@@ -250,8 +248,8 @@ FINDING_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     cluster_size.diagnose_disk_space,
     cluster_size.diagnose_lagging_members,
     config_advice.diagnose_dangerous_flags,
-    versions.diagnose_corrupting_versions,
-    versions.diagnose_mixed_versions,
+    config_advice.diagnose_corrupting_versions,
+    config_advice.diagnose_mixed_versions,
     diagnose_clock_skew,
     diagnose_certificates,
     diagnose_backups,
@@ -266,8 +264,8 @@ ADVICE_RULES: tuple[Callable[[DiagnosisContext], Iterator[Finding]], ...] = (
     certificates.diagnose_certificate_expiry,
     cluster_size.diagnose_latency,
     cluster_size.diagnose_fragmentation,
-    versions.diagnose_old_versions,
-    versions.diagnose_mixed_kubernetes,
+    config_advice.diagnose_old_versions,
+    config_advice.diagnose_mixed_kubernetes,
     config_advice.diagnose_v2_api,
     config_advice.diagnose_ignored_flags,
     config_advice.diagnose_election_timing,
@@ -330,7 +328,7 @@ def collect_findings(case: DiagnosisContext) -> tuple[Finding, ...]:
     members = membership.select_members(case)
     findings = [
         *membership.diagnose_future_members(case),
-        *left_out_nodes.diagnose_left_out_nodes(case, is_complete=membership.has_former_size(case)),
+        *membership.diagnose_left_out_nodes(case, is_complete=membership.has_former_size(case)),
         *attach_remedies(members, [finding for rule in FINDING_RULES for finding in rule(members)]),
     ]
     if migration := membership.advise_taking_over(case):

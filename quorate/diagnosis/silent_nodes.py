@@ -11,7 +11,7 @@ from quorate.common.advice import Advice, advise
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.diagnosis.finding import Finding, join_names
 from quorate.engine.recovery_option import RecoveryOption
-from quorate.restore.longer_look import build_longer_look
+from quorate.restore.longer_timeout import build_longer_look
 
 # Restore without the nodes that do not answer. Only a person knows whether they are off for good.
 

@@ -24,7 +24,7 @@ from quorate.engine.recovery_times import (
     select_failed_checks,
 )
 from quorate.inventory.drill_policy import BUILT_IN_CHECKS
-from quorate.monitoring.notifications import SEVERITY_BY_OUTCOME
+from quorate.monitoring.notification_messages import SEVERITY_BY_OUTCOME
 from quorate.runbooks.row import DrillVerdict
 from quorate.runbooks.table import get_runbook
 

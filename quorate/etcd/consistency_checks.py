@@ -197,7 +197,7 @@ def describe_hashes(hashes: Mapping[str, HashKV | NoAnswer]) -> str:
 
 # Raise the revision in a restore, so that no revision is served twice.
 # A client that has seen a higher revision would otherwise miss changes without any error. The restore tool adds the
-# bump. If it is too old for that, `quorate/restore/extra_steps.py` raises the revision by writes.
+# bump. If it is too old for that, `quorate/restore/canary_writes.py` raises the revision by writes.
 
 BUMP_MIN = 1_000_000_000  # etcd's op-guide/recovery.md: a week of less than 1,500 writes a second
 BUMP_MARGIN = 1_000_000

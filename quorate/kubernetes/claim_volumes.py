@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind
-from quorate.kubernetes.manifest_cleanup import clean_object, drop_fields
+from quorate.kubernetes.object_cleanup import clean_object, drop_fields
 
 CLAIM = ("", "PersistentVolumeClaim")
 STATEFUL_SET = ("apps", "StatefulSet")

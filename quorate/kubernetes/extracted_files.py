@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 
 from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind
-from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
+from quorate.kubernetes.object_cleanup import LAST_APPLIED
 from quorate.kubernetes.recreation import RecreatedObject
 
 # The shell script that gives applied objects their old metadata. No manifest can do that.

@@ -6,7 +6,7 @@ from typing import Any
 
 from quorate.kubernetes.claim_volumes import BOUND_BY_CONTROLLER
 from quorate.kubernetes.kinds import KubeObject, get_annotations, get_group_kind, get_labels
-from quorate.kubernetes.manifest_cleanup import DROPPED_ANNOTATIONS, clean_job, clean_volume, drop_fields
+from quorate.kubernetes.object_cleanup import DROPPED_ANNOTATIONS, clean_job, clean_volume, drop_fields
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
 
 CONTROLLER_ANNOTATIONS = DROPPED_ANNOTATIONS | {BOUND_BY_CONTROLLER}

@@ -20,7 +20,7 @@ from quorate.kubernetes.claim_volumes import (
     list_bound_claims,
 )
 from quorate.kubernetes.kinds import KubeObject, ObjectSelector, get_group_kind
-from quorate.kubernetes.manifest_cleanup import clean_object, describe_cleanup, list_field_managers
+from quorate.kubernetes.object_cleanup import clean_object, describe_cleanup, list_field_managers
 from quorate.kubernetes.skipped_objects import (
     FINISHED_REASON,
     TERMINATING_REASON,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.kubernetes.kinds import KubeObject, ObjectKind, get_annotations, get_controller, get_group_kind
-from quorate.kubernetes.manifest_cleanup import is_applied_by_user
+from quorate.kubernetes.object_cleanup import is_applied_by_user
 from quorate.kubernetes.stored_objects import PROTOBUF_MARK
 
 UNREAD_KINDS = {"events": "they only report past events", "leases": "their holders create them again"}  # by plural

@@ -8,7 +8,7 @@ from enum import Enum, auto
 
 from quorate.common.operation_ids import parse_operation_time
 from quorate.monitoring.metrics import RunOutcome
-from quorate.monitoring.notifications import LOG_OUTCOME, OVERDUE_CAUSE, Notification
+from quorate.monitoring.notification_messages import LOG_OUTCOME, OVERDUE_CAUSE, Notification
 from quorate.runbooks.table import ROUTINE_KINDS, RUNBOOKS, get_abilities
 
 FAILED_OUTCOME = "failed"

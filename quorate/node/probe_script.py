@@ -4,7 +4,6 @@ import shlex
 from collections.abc import Iterator
 
 from quorate.node.facts import diagnostics, effective_flags, file_listing, processes, static_pods
-from quorate.node.facts import processes as containers
 from quorate.node.facts.needed_programs import PACKAGES_SCRIPT
 from quorate.node.facts.probe import CONTROL_PATH, STAT_MARK, UNIT_PROPERTIES, Probe
 from quorate.node.facts.processes import KUBELET_UNIT, MASK_SECRETS
@@ -90,7 +89,7 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
         yield from (
             effective_flags.build_flags_script(probe.units) if probe.units or probe.pods else "",
             static_pods.build_manifest_script(probe.pods),
-            containers.build_runtime_script(probe.units),
+            processes.build_runtime_script(probe.units),
         )
         yield static_pods.IMAGES_SCRIPT if probe.pods and not probe.programs else ""
 

@@ -29,7 +29,7 @@ from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import format_freeze_note, get_etcd_process, parse_freeze_note
 from quorate.restore.distributions import UNTRIED_GATE
-from quorate.restore.longer_look import list_ways_after_timeouts
+from quorate.restore.longer_timeout import list_ways_after_timeouts
 from quorate.restore.node_plans import build_node_plan, build_supervised_process
 from quorate.restore.runbook import (
     BAR_STEP,

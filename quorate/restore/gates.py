@@ -40,9 +40,9 @@ from quorate.node.flags.unknown_flags import (
 )
 from quorate.node.programs.restore_tool import describe_missing_tool, find_restore_tool
 from quorate.restore import environment_gates
+from quorate.restore.canary_writes import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.distributions import SERVER_GATES
 from quorate.restore.environment_gates import build_mount_gate, check_disk_space, list_login_doubts
-from quorate.restore.extra_steps import PUTS_MAX, count_canary_writes, is_canary_practical
 from quorate.restore.former_members import compare_members
 from quorate.restore.sources import UNTRUSTED_GATE, describe_foreign_members
 

@@ -68,6 +68,7 @@ from quorate.node.supervision.supervised_processes import (
 )
 from quorate.remote.disk_sync import get_parent
 from quorate.restore import distributions, environment_gates, moments
+from quorate.restore.canary_writes import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.distributions import (
     LEAVE_RULE,
     OLD_TOKEN_NOTICE,
@@ -77,7 +78,6 @@ from quorate.restore.distributions import (
     describe_key_changes,
 )
 from quorate.restore.environment_gates import choose_rehearsal_source
-from quorate.restore.extra_steps import CANARY_S, compute_revision_mark, describe_canary_writes, is_canary_practical
 from quorate.restore.former_members import MemberChanges, compare_members, describe_member_changes
 from quorate.restore.gates import RESTORE_GATE_IDS, describe_newer_etcd, list_old_tools, list_restore_gates
 from quorate.restore.key_listing_step import omit_key_listing

@@ -15,7 +15,7 @@ from quorate.engine.undeletion import (
 )
 from quorate.kubernetes.claim_volumes import STATEFUL_SET, BoundClaim, UnselectedClaim, give_up_volume
 from quorate.kubernetes.kinds import KubeObject, get_group_kind
-from quorate.kubernetes.manifest_cleanup import CREATING_MANAGER
+from quorate.kubernetes.object_cleanup import CREATING_MANAGER
 from quorate.kubernetes.recreation import KIND_RANKS, RecreatedObject, Recreation
 from quorate.kubernetes.skipped_objects import HISTORY_KINDS, ObjectRemark
 

@@ -9,7 +9,7 @@ from quorate.common.advice import Advice, advise, decode_advice
 from quorate.continuous.object_keys import HELM_RELEASE_PREFIX
 from quorate.engine.undeletion import ObjectName, Omission, Undeletion, name_claim_data
 from quorate.kubernetes.kinds import KubeObject, get_controller, get_group_kind, get_labels
-from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
+from quorate.kubernetes.object_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.object_content import compare_content, get_field
 from quorate.kubernetes.recreation import RecreatedObject, Recreation, list_foreign_finalizers
 from quorate.kubernetes.skipped_objects import HISTORY_KINDS, is_finished

@@ -9,7 +9,7 @@ from pathlib import Path
 from quorate.common.advice import NO_ADVICE, Advice
 from quorate.kubernetes.extracted_files import SERVER_SIDE_APPLY, build_metadata_script, dump_manifests
 from quorate.kubernetes.kinds import KubeObject, get_annotations
-from quorate.kubernetes.manifest_cleanup import LAST_APPLIED, drop_fields
+from quorate.kubernetes.object_cleanup import LAST_APPLIED, drop_fields
 from quorate.kubernetes.recreation import KIND_RANKS, SECRET, Recreation, get_creation_rank
 
 EXTRACT_VERB = "extract"

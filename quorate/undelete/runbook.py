@@ -28,7 +28,7 @@ from quorate.runbooks.row import INCOMPLETE, Outcome
 from quorate.runbooks.table import get_runbook
 from quorate.undelete.differences import MISSING_REASON, advise_mending
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE, SOURCE_RULE
-from quorate.undelete.exact_way import WATCH_S, ExactWay, choose_watch_s
+from quorate.undelete.fence_choice import WATCH_S, ExactWay, choose_watch_s
 from quorate.undelete.obstacles import Right
 
 UNCHANGED = "unchanged"

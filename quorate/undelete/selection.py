@@ -30,7 +30,7 @@ from quorate.kubernetes.kinds import (
     list_object_kinds,
     parse_custom_kind,
 )
-from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE, clean_object, describe_cleanup
+from quorate.kubernetes.object_cleanup import TOKEN_SECRET_TYPE, clean_object, describe_cleanup
 from quorate.kubernetes.recreation import (
     RecreatedObject,
     Recreation,

@@ -9,7 +9,7 @@ import pytest
 
 from activities.drill.sandbox_objects import NamespaceObjects
 from activities.drill.sandbox_session import ServedBackup
-from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
+from quorate.kubernetes.object_cleanup import LAST_APPLIED
 from quorate.kubernetes.recreation import plan_recreation
 from quorate.undelete.extract import build_files
 from tests.support.deployment_tools import find_tool

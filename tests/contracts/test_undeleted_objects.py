@@ -19,7 +19,7 @@ from activities.undelete.live_objects import LiveObjects
 from activities.undelete.undelete_activities import ObjectCreation, wait_until_gone
 from quorate.common.errors import DidNotConverge
 from quorate.engine.undeletion import FormerState, UndeleteChoice, UndeletedObjects, Undeletion
-from quorate.kubernetes.manifest_cleanup import TOKEN_SECRET_TYPE
+from quorate.kubernetes.object_cleanup import TOKEN_SECRET_TYPE
 from quorate.kubernetes.recreation import Recreation
 from quorate.remote.command import Ticket
 from quorate.undelete.comparison import compare_objects, name_object

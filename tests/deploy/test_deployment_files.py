@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from quorate.common.advice import advise
-from quorate.monitoring.notifications import BackupObstacle
+from quorate.monitoring.notification_messages import BackupObstacle
 from tests.support.deployment_tools import CHART, COMPOSE_FILE, WORKFLOW
 from tests.support.e2e.quorate_cli import install_for_one_member
 from tests.support.repository import ROOT

@@ -15,7 +15,12 @@ from worker.cli.common.options import ActorOption, OutputOption
 from worker.cli.common.output import OutputForm, print_warning
 from worker.service.answer import Answer, ErrorAnswer
 from worker.service.inputs import get_actor
-lazy from worker.service.console.access import ConsoleLink, find_settings_for_login, make_invitation, make_login_link
+lazy from worker.service.console.authentication import (
+    ConsoleLink,
+    find_settings_for_login,
+    make_invitation,
+    make_login_link,
+)
 lazy from worker.state.console_logins import ConsoleLogins
 
 

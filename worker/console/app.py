@@ -16,10 +16,10 @@ from starlette.routing import compile_path
 from starlette.types import Receive, Scope, Send
 
 from quorate.common.errors import Missing, QuorateError
-from worker.console import guards, pages
+from worker.console import pages, request_checks
 from worker.console.errors import JSON_SUFFIX, build_error_response, build_json_response
-from worker.console.guards import ANSWER_HEADERS, check_request, read_form
 from worker.console.request import ConsoleBackend, ConsoleRequest
+from worker.console.request_checks import ANSWER_HEADERS, check_request, read_form
 from worker.console.routes import Action, Page, Right
 
 REFRESH_S = 1.0  # for this long, equal open pages share one answer
@@ -56,7 +56,7 @@ class ConsoleApp:
                 raise Missing("The console has no page at this address.")
             if (cluster := request.path.get("cluster")) and cluster not in request.settings.inventory.clusters:
                 raise Missing(f"The inventory has no cluster {cluster}.")
-            async with asyncio.timeout(guards.ANSWER_S):
+            async with asyncio.timeout(request_checks.ANSWER_S):
                 if isinstance(route, Action):
                     return await run_action(request, route)
                 return await show_page(request, route, wants_json=wants_json)

@@ -11,7 +11,7 @@ from typing import Any, cast
 from starlette.exceptions import HTTPException
 from starlette.responses import Response, StreamingResponse
 
-from worker.console.guards import EVENT_STREAMS
+from worker.console.request_checks import EVENT_STREAMS
 
 # Server-sent events. An event says only that something has changed; the script then fetches its page again.
 

@@ -23,12 +23,12 @@ from quorate.common.advice import NO_ADVICE, Advice
 from quorate.common.errors import BadInput
 from quorate.common.ssh_signatures import format_fingerprint
 from worker.console.events import EventStreams, ReadCache
-from worker.console.guards import RateLimits, Sender
 from worker.console.rendering import TEMPLATES
+from worker.console.request_checks import RateLimits, Sender
 from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient, get_version
 from worker.runtime.wiring import Wiring
-from worker.service.console.access import LINK, PROXY, ConsolePeople, PasskeyLogins, Person
+from worker.service.console.authentication import LINK, PROXY, ConsolePeople, PasskeyLogins, Person
 from worker.service.console.named_commands import add_actor
 from worker.service.diagnosis.fleet import Fleet, FleetSource
 from worker.service.operations.sandbox_advice import complete_advice

@@ -11,8 +11,8 @@ from starlette.responses import Response
 
 from quorate.common.advice import Advice
 from quorate.common.errors import BadInput
-from worker.console.guards import ADDRESS_BYTES
 from worker.console.request import ConsoleRequest
+from worker.console.request_checks import ADDRESS_BYTES
 from worker.service.answer import Answer
 from worker.service.console.plan_preview import find_plan_command
 

@@ -18,7 +18,7 @@ from activities.adapters.tls import build_tls_context, open_memory_file
 from quorate.common.errors import Denied, QuorateError, Unreachable
 from quorate.inventory.console_settings import Console, ConsoleTls, is_loopback
 from quorate.ports import SecretResolver
-from worker.console import guards
+from worker.console import request_checks
 from worker.console.app import ConsoleApp
 from worker.console.request import ConsoleBackend
 
@@ -40,7 +40,7 @@ class LimitedSocket(socket.socket):
     def accept(self) -> tuple[socket.socket, Any]:
         connection, address = super().accept()
         self.connections = (*(each for each in self.connections if each.fileno() >= 0), connection)
-        if len(self.connections) > guards.CONNECTIONS:
+        if len(self.connections) > request_checks.CONNECTIONS:
             connection.close()
             raise ConnectionAbortedError
         return connection, address
@@ -51,7 +51,7 @@ class LimitedLoop(asyncio.SelectorEventLoop):
 
     async def create_server(self, *args: Any, **options: Any) -> asyncio.Server:
         if options.get("ssl"):
-            options |= {"ssl_handshake_timeout": guards.RECEIVE_S, "ssl_shutdown_timeout": STOP_S}
+            options |= {"ssl_handshake_timeout": request_checks.RECEIVE_S, "ssl_shutdown_timeout": STOP_S}
         return await super().create_server(*args, **options)
 
 
@@ -60,11 +60,11 @@ class LimitedConnection(H11Protocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        self._deadline = self.loop.call_later(guards.RECEIVE_S, self._close_if_idle)
+        self._deadline = self.loop.call_later(request_checks.RECEIVE_S, self._close_if_idle)
 
     def on_response_complete(self) -> None:
         self._deadline.cancel()
-        self._deadline = self.loop.call_later(guards.RECEIVE_S, self._close_if_idle)
+        self._deadline = self.loop.call_later(request_checks.RECEIVE_S, self._close_if_idle)
         super().on_response_complete()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -183,7 +183,7 @@ def build_server(app: ConsoleApp, tls: ssl.SSLContext | None) -> uvicorn.Server:
         access_log=False,  # the address of a login has its token
         proxy_headers=False,  # the guards decide which proxy is believed
         server_header=False,
-        h11_max_incomplete_event_size=guards.ADDRESS_BYTES + guards.HEADERS_BYTES,
+        h11_max_incomplete_event_size=request_checks.ADDRESS_BYTES + request_checks.HEADERS_BYTES,
         timeout_graceful_shutdown=STOP_S,
     )
     config.load()

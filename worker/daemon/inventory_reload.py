@@ -37,7 +37,7 @@ from worker.runtime.inventory_status import (
     read_reload_request,
     write_inventory_status,
 )
-from worker.service.console.access import end_sessions_of_removed_keys
+from worker.service.console.authentication import end_sessions_of_removed_keys
 from worker.state.removed_members import RemovedMemberNotes
 
 POLL_S = 0.5

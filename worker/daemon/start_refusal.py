@@ -12,8 +12,8 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from quorate.common.errors import QuorateError, Refusal
 from quorate.inventory.daemon_settings import Webhook
 from quorate.monitoring.incidents import format_incident
-from quorate.monitoring.notifications import REMIND_S, BackupObstacle, build_obstacle_notification
-from worker.daemon.monitoring.webhook_notifications import (
+from quorate.monitoring.notification_messages import REMIND_S, BackupObstacle, build_obstacle_notification
+from worker.daemon.monitoring.webhook_delivery import (
     OUTBOX_FILE,
     NotificationOutbox,
     format_webhook_name,

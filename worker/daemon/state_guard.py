@@ -26,8 +26,8 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from quorate.common.errors import QuorateError, Refusal
 from quorate.inventory.daemon_settings import Notify, Webhook
 from quorate.monitoring.incidents import format_incident
-from quorate.monitoring.notifications import BackupObstacle, Notification, build_obstacle_notification
-from worker.daemon.monitoring.webhook_notifications import (
+from quorate.monitoring.notification_messages import BackupObstacle, Notification, build_obstacle_notification
+from worker.daemon.monitoring.webhook_delivery import (
     post_notification,
 )
 from worker.daemon.process.logging_setup import configure_logging

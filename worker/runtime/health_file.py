@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 
-from quorate.monitoring.notifications import BackupObstacle, decode_obstacle, encode_obstacle
+from quorate.monitoring.notification_messages import BackupObstacle, decode_obstacle, encode_obstacle
 from worker.inventory_file import Settings
 from worker.runtime import daemon_status
 from worker.state.state_files import read_json_object

@@ -62,7 +62,7 @@ from quorate.etcd.members import (
     rename_members,
 )
 from quorate.ports import EtcdClient, SecretResolver
-from quorate.restore.extra_steps import PUTS_IN_FLIGHT
+from quorate.restore.canary_writes import PUTS_IN_FLIGHT
 
 FIRST_KEY = b"\0"  # a role that may read all keys may read this one
 

@@ -26,7 +26,7 @@ from activities.adapters.etcd.connection import (
 )
 from activities.adapters.etcd.metrics import EtcdMetrics
 from activities.cluster.queries import Tunnels, tunnel_to_member
-from activities.continuous.quota_guard import read_guarded_snapshot
+from activities.continuous.snapshot_stream import read_guarded_snapshot
 from quorate.common.errors import Denied, Failed, Missing, QuorateError, Unreachable
 from quorate.common.link import Link
 from quorate.continuous.changes import Change

@@ -25,7 +25,6 @@ from quorate.node.probe_script import build_probe_script
 from quorate.node.programs.restore_tool import NOEXEC_REASON
 from quorate.ports import RemoteNode
 from quorate.remote import guard, sudo_log
-from quorate.remote import guard as batch
 from quorate.remote.command import STREAM_BYTES_MAX, Command, Node, Ticket
 from quorate.remote.disk_sync import get_parent
 from quorate.remote.output import SHELL_DID_NOT_RUN, SHELL_PROBE, LineEncoder, OutputMarkers, choose_line_encoder
@@ -249,12 +248,12 @@ class SshHost:
     def do(self, acts: tuple[Command, ...], tick: Heartbeat) -> ActsDone[NodeState]:
         tick(describe_acts(acts))
         started = time.time()
-        script = Command(("sh", "-c", batch.build_batch_script(acts, self._probe)))
+        script = Command(("sh", "-c", guard.build_batch_script(acts, self._probe)))
         output = self._run_guarded("do", script, [act.stdin.encode() for act in acts if act.stdin], tick)
         if output is None:
             return ActsDone((ActRun(str(acts[0]), None),))
         try:
-            ran, looked = batch.parse_batch_output(acts, output, started)
+            ran, looked = guard.parse_batch_output(acts, output, started)
         except CommandFailed as error:
             raise CommandFailed(f"{self.node.name}: {error}. It ends with: {get_output_tail(output)}") from error
         return ActsDone(ran, parse_node_state(self.node, looked))

@@ -5,7 +5,6 @@ from activities.adapters import http, kube_api
 from activities.adapters.etcd import connection, metrics
 from activities.adapters.local import release_files
 from activities.adapters.ssh import commands, config
-from activities.adapters.ssh import config as config_files
 from activities.cluster.bundle_reader import BUNDLE_BYTES_MAX
 from docs.tools.tables.markdown import REFERENCE, format_table
 from quorate.backup import bundle, catalogue
@@ -49,7 +48,7 @@ FILES = (
     (
         "The configuration of SSH",
         (
-            f"{size(user_files.FILE_BYTES_MAX)} for each file, {config_files.INCLUDE_DEPTH_MAX} levels of `Include`, "
+            f"{size(user_files.FILE_BYTES_MAX)} for each file, {config.INCLUDE_DEPTH_MAX} levels of `Include`, "
             f"{config.HOPS_MAX} jump hosts"
         ),
         "It is refused.",

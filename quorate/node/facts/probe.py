@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, replace
 
 from quorate.inventory.distributions import find_unit_distribution
 from quorate.node.facts import diagnostics, effective_flags, file_listing, processes, static_pods
-from quorate.node.facts import processes as containers
 from quorate.node.facts.diagnostics import DiagnosticsRequest, NodeDiagnostics
 from quorate.node.facts.effective_flags import normalize_path
 from quorate.node.facts.file_listing import TextSearch
@@ -281,7 +280,7 @@ def parse_probe_output(output: str) -> NodeState:
         noexec_tools=frozenset(r[1] for r in rows if r[0] == "noexec" and len(r) == 2),
         missing_packages=parse_missing_packages(rows),
         read_only=frozenset(r[1] for r in rows if r[0] == "read-only" and len(r) == 2),
-        runtimes=containers.parse_runtimes(rows),
+        runtimes=processes.parse_runtimes(rows),
         unsupervised=frozenset(each.flags.get("name", "default") for each in unsupervised.values()),
         unsupervised_processes=unsupervised,
         unmounted=parse_missing_mounts(rows),

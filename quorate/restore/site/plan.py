@@ -21,8 +21,8 @@ from quorate.node.missing_files import get_lay_path, list_parent_directories
 from quorate.node.supervision.process_kind import FROZEN_STATE
 from quorate.node.supervision.supervised_processes import SupervisedProcess, get_etcd_process, may_any_be_from_kubeadm
 from quorate.restore import runbook
+from quorate.restore.canary_writes import compute_revision_mark
 from quorate.restore.distributions import SET_ASIDE_STEP, add_bootstrap_steps, require_no_other_servers
-from quorate.restore.extra_steps import compute_revision_mark
 from quorate.restore.gates import list_restore_gates
 from quorate.restore.lay import list_pod_manifests
 from quorate.restore.moments import build_moment_snapshot_ref

@@ -29,7 +29,7 @@ from quorate.common.converge import ActRun, ActsDone
 from quorate.common.errors import CommandFailed, Unreachable
 from quorate.common.link import MIB, Link
 from quorate.node.data.free_space import GZIP, IncomingFile
-from quorate.restore.outage import RestoreVolume, estimate_restore
+from quorate.restore.durations import RestoreVolume, estimate_restore
 from quorate.restore.runbook import MEMBER_SNAPSHOT_STEPS, RESTORE_STEPS
 from tests.support.clock import ManualClock
 from worker.service.text.steps import ByteRates, PlaceActivity

@@ -15,7 +15,7 @@ from activities.adapters.etcd.metrics import EtcdMetrics
 from activities.adapters.etcd.watch import GrpcWatchedMembers
 from activities.backup.member_stream import read_quota_flag
 from activities.continuous.fold_file import RESERVE_BYTES
-from activities.continuous.quota_guard import DrainableStream
+from activities.continuous.snapshot_stream import DrainableStream
 from deploy.lab.process import poll_until
 from quorate.common.errors import Failed, NearQuota, Unreachable
 from quorate.etcd.database.snapshot_check import PIECE_BYTES

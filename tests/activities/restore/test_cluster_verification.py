@@ -15,7 +15,7 @@ from quorate.etcd.members import HashKV, compute_cluster_id, compute_member_id
 from quorate.node.data.data_directory import DataDir, NodeClaim
 from quorate.node.supervision.distribution_unit import K3sUnit
 from quorate.remote.command import Node
-from quorate.restore.extra_steps import CANARY_S
+from quorate.restore.canary_writes import CANARY_S
 from tests.fakes.etcd import FakeCluster, FakeEtcd
 from tests.fakes.machine import FakeHosts, Machine
 from tests.support.clock import ManualClock

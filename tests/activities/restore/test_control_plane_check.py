@@ -19,7 +19,7 @@ from quorate.node.controllers import LeaderElection
 from quorate.node.supervision.log_errors import choose_cause_line
 from quorate.ports import ControllerLease, KubeNode
 from quorate.remote.command import Command, Node
-from quorate.restore.outage import measure_restore
+from quorate.restore.durations import measure_restore
 from tests.fakes.machine import FakeHosts
 from tests.support.fake_api_server import CONTROLLERS, FakeApiServer, verification_input
 from tests.support.services import memory_services

@@ -12,7 +12,7 @@ from activities.restore.control_plane_check import ControlPlaneActivities
 from activities.restore.kubernetes_corrections import CorrectionActivities
 from quorate.common.errors import Forbidden
 from quorate.ports import KubeNode
-from quorate.restore.outage import measure_restore
+from quorate.restore.durations import measure_restore
 from tests.fakes.machine import FakeHosts
 from tests.support.clock import ManualClock
 from tests.support.fake_api_server import FakeApiServer, verification_input

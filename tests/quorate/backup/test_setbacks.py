@@ -33,7 +33,7 @@ from quorate.etcd.revision_clock import RevisionSample
 from quorate.inventory.backup_policy import Retention
 from quorate.node.facts.probe import NodeState, PathState, UnitState
 from quorate.node.supervision.systemd import SystemdUnit
-from quorate.restore.outage import close_loss_account
+from quorate.restore.durations import close_loss_account
 from quorate.runbooks.row import Outcome
 from tests.fakes.etcd import CLUSTER, FakeCluster
 from tests.support.backup.backup_steps import BackupRun

@@ -15,7 +15,7 @@ from quorate.diagnosis.rules import collect_findings
 from quorate.etcd.database.wal import LogPosition
 from quorate.etcd.members import EtcdStatus
 from quorate.node.facts.diagnostics import NodeDiagnostics
-from quorate.restore.longer_look import LONGER_LOOK_OPTION
+from quorate.restore.longer_timeout import LONGER_LOOK_OPTION
 from tests.support.backup.manifests import BACKUP_TIME, manifest
 from tests.support.cluster.cluster_states import HEALTHY, NO_ANSWER, QUORUM_LOST, node_with_etcd
 from tests.support.cluster.demo_cluster import etcd_status, inventory

@@ -6,7 +6,7 @@ from quorate.etcd.data_loss import LossAccount
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.static_pods import build_container_stop
 from quorate.node.supervision.systemd import SystemdUnit, build_stop_command
-from quorate.restore.outage import measure_restore
+from quorate.restore.durations import measure_restore
 
 ETCD = SystemdUnit("etcd", "etcd.service", (2379,), grace_s=0.2)
 STOP = str(build_stop_command([ETCD]))

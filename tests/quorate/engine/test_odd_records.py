@@ -26,7 +26,7 @@ from quorate.kubernetes.kubeadm import (
     correct_versions,
     list_record_edits,
 )
-from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
+from quorate.kubernetes.object_cleanup import LAST_APPLIED
 from quorate.kubernetes.object_content import build_replacement, compare_content
 from quorate.kubernetes.stored_objects import (
     JSON_LEVELS_MAX,

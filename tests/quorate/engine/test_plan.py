@@ -18,7 +18,7 @@ from quorate.engine.step_input import ClusterStepInput
 from quorate.etcd.consistency_checks import can_bump_revision, compute_revision_bump, find_wrong_revision
 from quorate.etcd.members import compute_cluster_id, compute_member_id
 from quorate.node.facts.probe import DirectoryState, NodeState, PathState, UnitState, parse_probe_output
-from quorate.restore.extra_steps import (
+from quorate.restore.canary_writes import (
     PUTS_MAX,
     PUTS_PER_S,
     UNHEARD_REVISIONS,

@@ -14,7 +14,7 @@ from quorate.etcd.stream_room import (
     judge_stream,
 )
 from quorate.monitoring.metrics import RunOutcome, sample_failed_backups
-from quorate.monitoring.notifications import build_run_notifications
+from quorate.monitoring.notification_messages import build_run_notifications
 
 MIB = 1 << 20
 GO_ON, DRAIN, END = StreamVerdict

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from quorate.engine.operation import AwaitedApproval
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     Notification,
     build_approval_notification,
     build_resolution,

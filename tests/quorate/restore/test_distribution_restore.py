@@ -31,9 +31,9 @@ from quorate.node.supervision.supervised_processes import SupervisedProcess, get
 from quorate.node.supervision.systemd import SystemdUnit
 from quorate.remote.command import Command
 from quorate.restore.distributions import SERVER_GATES
+from quorate.restore.durations import measure_restore
 from quorate.restore.freeze import is_awaiting_data
 from quorate.restore.node_plans import build_etcd_process
-from quorate.restore.outage import measure_restore
 from quorate.restore.runbook import plan_restore
 from tests.support.backup.manifests import manifest
 from tests.support.cluster.demo_cluster import etcd_status

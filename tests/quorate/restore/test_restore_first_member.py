@@ -14,13 +14,13 @@ from quorate.etcd.database.wal import LogPosition
 from quorate.node.data.data_directory import DataDir
 from quorate.node.facts.probe import NodeState
 from quorate.restore.adopt import ClaimRecord, NodeTraces, find_adoption_point
+from quorate.restore.durations import RestoreVolume, is_link_the_limit
 from quorate.restore.first_member import (
     can_start_one_member,
     describe_advanced_logs,
     is_single_member_safe,
     plan_first_member,
 )
-from quorate.restore.outage import RestoreVolume, is_link_the_limit
 from quorate.restore.runbook import build_restore_context
 from tests.support.cluster.demo_cluster import LIVE, etcd_status
 from tests.support.node.data_directories import (

@@ -11,7 +11,7 @@ from quorate.kubernetes.skipped_objects import NamespaceContents
 from quorate.node.distributions.server_settings import ServerSettings, add_config_files
 from quorate.undelete.comparison import index_objects
 from quorate.undelete.exact_gates import ControlNode, offer_admin_binding
-from quorate.undelete.exact_way import (
+from quorate.undelete.fence_choice import (
     OWNER_ANNOTATION,
     ExactWay,
     WayFacts,

@@ -17,7 +17,7 @@ from quorate.kubernetes.kinds import (
     parse_custom_kind,
     parse_object_selectors,
 )
-from quorate.kubernetes.manifest_cleanup import LAST_APPLIED
+from quorate.kubernetes.object_cleanup import LAST_APPLIED
 from quorate.kubernetes.recreation import KIND_ORDER, Recreation, plan_recreation
 from quorate.kubernetes.skipped_objects import (
     CONTROLLER_REASON,

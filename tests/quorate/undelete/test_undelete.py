@@ -9,7 +9,7 @@ from quorate.engine.operation import OperationRequest
 from quorate.engine.options import UndeleteOptions
 from quorate.engine.undeletion import Omission, UndeleteChoice, UndeletedObjects, Undeletion, Untouched
 from quorate.kubernetes.kinds import KubeObject, ObjectKind, ObjectSelector
-from quorate.kubernetes.manifest_cleanup import CREATING_MANAGER
+from quorate.kubernetes.object_cleanup import CREATING_MANAGER
 from quorate.kubernetes.recreation import Recreation, plan_recreation
 from quorate.kubernetes.skipped_objects import NamespaceContents
 from quorate.undelete.comparison import compare_objects, index_objects, name_object

@@ -10,7 +10,7 @@ from quorate.engine.undeletion import FormerState, UndeleteChoice, VolumeBinding
 from quorate.kubernetes.object_content import build_replacement, compare_content
 from quorate.undelete.comparison import compare_objects, index_objects, name_object
 from quorate.undelete.differences import StateComparison, advise_mending
-from quorate.undelete.exact_way import build_fence_scope, list_owners_first
+from quorate.undelete.fence_choice import build_fence_scope, list_owners_first
 from quorate.undelete.selection import build_recreation, select_objects
 
 CUSTOM = "example.com/v1"

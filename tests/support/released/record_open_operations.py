@@ -47,7 +47,7 @@ from tests.support.released.sample_files import BLOG, FENCED_CONFIG_MAP, HOMES, 
 from tests.support.waiting import wait_until
 from worker.inventory_file import load_settings
 from worker.runtime.operations_client import wait_for_client
-from worker.service.console.access import LOGIN_NAMESPACE
+from worker.service.console.authentication import LOGIN_NAMESPACE
 from worker.state.daemon_notes import read_follower_states
 
 CLUSTER = "shop"

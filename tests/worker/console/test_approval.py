@@ -12,7 +12,7 @@ from quorate.common.ssh_signatures import format_fingerprint, format_signature
 from quorate.engine.approval import APPROVAL_NAMESPACE, format_approval_message
 from quorate.engine.operation import GivenApproval
 from quorate.engine.passkeys import build_challenge, convert_assertion
-from quorate.monitoring.notifications import build_approval_notification, build_webhook_body
+from quorate.monitoring.notification_messages import build_approval_notification, build_webhook_body
 from tests.support.browser import PHONE, add_authenticator, check_appearance
 from tests.support.console.passkeys import SoftwarePasskey, build_form_fields, read_auditor_commands, run_shell
 from tests.support.monitoring.sample_fleet import HOSTILE_TEXT
@@ -21,7 +21,7 @@ from tests.support.restore.steered_restore import LOSS, steer_restore
 from worker.cli.views.recorded_outcome import render_record
 from worker.cli.views.terminal import ViewStyle
 from worker.service.backup.timeline_reader import list_operation_events
-from worker.service.console.access import INVITATION, LOGIN_NAMESPACE, store_link
+from worker.service.console.authentication import INVITATION, LOGIN_NAMESPACE, store_link
 from worker.service.records.record_lookup import find_record
 from worker.state.console_logins import LoginGrant
 

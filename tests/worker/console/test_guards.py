@@ -11,7 +11,7 @@ import pytest
 from tests.support.console.console_server import run_fleet_console
 from tests.support.monitoring.sample_fleet import build_fleet, build_health
 from tests.support.waiting import wait_until
-from worker.console import events, guards
+from worker.console import events, request_checks
 from worker.console.app import list_routes
 from worker.console.routes import Action, Right
 
@@ -27,7 +27,7 @@ def shared_console(tmp_path_factory):
 
 @pytest.fixture
 def console(shared_console):
-    shared_console.backend.rates = guards.RateLimits()
+    shared_console.backend.rates = request_checks.RateLimits()
     return shared_console
 
 
@@ -139,14 +139,14 @@ def test_flood_without_login_does_not_lock_out_a_person(console):
 
 
 def test_rate_limit_remembers_a_bounded_number_of_senders():
-    limit = guards.RateLimit("requests", 1, 60)
+    limit = request_checks.RateLimit("requests", 1, 60)
     for number in range(5000):
         limit.count_event(str(number))
     assert len(limit.times_by_sender) == 4096
 
 
 def test_unfinished_request_is_ended(console, monkeypatch):
-    monkeypatch.setattr(guards, "RECEIVE_S", 0.1)
+    monkeypatch.setattr(request_checks, "RECEIVE_S", 0.1)
     with connect(console) as connection, suppress(ConnectionError):
         connection.sendall(b"GET / HTTP/1.1\r\n")
         assert connection.recv(1) == b""

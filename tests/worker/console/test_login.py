@@ -18,8 +18,8 @@ from quorate.inventory.console_settings import Console
 from quorate.inventory.policies import Approval
 from tests.support.console.console_server import make_public_passkey, run_fleet_console, send_request
 from tests.support.monitoring.sample_fleet import build_fleet, build_health
-from worker.console.guards import check_request, is_own_address
 from worker.console.request import Sessions
+from worker.console.request_checks import check_request, is_own_address
 from worker.runtime.temporal_server import find_free_port
 from worker.state.console_logins import LoginGrant
 
@@ -113,8 +113,8 @@ def test_key_of_an_approver_does_not_get_the_rights_of_an_operator_of_the_same_n
 
 @pytest.mark.parametrize(("connections", "receive_s"), [(1, 600), (600, 0.1)])
 def test_connection_without_a_tls_handshake_is_counted_and_ended(tmp_path, monkeypatch, connections, receive_s):
-    monkeypatch.setattr("worker.console.guards.CONNECTIONS", connections)
-    monkeypatch.setattr("worker.console.guards.RECEIVE_S", receive_s)
+    monkeypatch.setattr("worker.console.request_checks.CONNECTIONS", connections)
+    monkeypatch.setattr("worker.console.request_checks.RECEIVE_S", receive_s)
     create_authority("ca").sign("web").write(tmp_path, "web")
     port, tls = find_free_port(), {"cert": f"file:{tmp_path}/web.crt", "key": f"file:{tmp_path}/web.key"}
     with (

@@ -16,7 +16,7 @@ from quorate.engine.operation_records import encode_plan
 from quorate.engine.plan import Gate, HoldChoice
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.inventory.machines import Kubernetes
-from quorate.monitoring.notifications import build_approval_notification
+from quorate.monitoring.notification_messages import build_approval_notification
 from tests.support.browser import PHONE, check_appearance
 from tests.support.cluster.cluster_states import QUORUM_LOST
 from tests.support.console.console_server import run_fleet_console

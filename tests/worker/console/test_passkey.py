@@ -12,7 +12,7 @@ from tests.support.browser import add_authenticator, check_appearance
 from tests.support.console.console_server import run_fleet_console
 from tests.support.console.passkeys import SoftwarePasskey, build_form_fields
 from tests.support.monitoring.sample_fleet import build_fleet, build_health
-from worker.service.console.access import LOGIN_NAMESPACE, TICKET_S, PasskeyLogins
+from worker.service.console.authentication import LOGIN_NAMESPACE, TICKET_S, PasskeyLogins
 
 pytestmark = pytest.mark.slow
 

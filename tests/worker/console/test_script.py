@@ -9,7 +9,7 @@ from tests.support.browser import check_appearance
 from tests.support.console.console_server import run_fleet_console
 from tests.support.monitoring.sample_fleet import build_fleet, build_health, build_mixed_fleet
 from worker.cli.console import open_browser
-from worker.service.console.access import store_link
+from worker.service.console.authentication import store_link
 from worker.state.console_logins import LoginGrant
 
 pytestmark = pytest.mark.slow

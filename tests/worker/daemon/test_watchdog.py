@@ -14,7 +14,7 @@ import pytest
 
 from quorate.common.advice import NO_ADVICE, advise
 from quorate.diagnosis.context import DiagnosisContext
-from quorate.monitoring.notifications import BackupObstacle
+from quorate.monitoring.notification_messages import BackupObstacle
 from tests.support.cluster.demo_cluster import INVENTORY
 from tests.support.monitoring.sample_fleet import build_health
 from tests.support.state_changes import build_state

@@ -18,7 +18,7 @@ from tests.support.cluster.cluster_states import HEALTHY
 from tests.support.cluster.demo_cluster import inventory
 from tests.support.restore.restore_on_fakes import FakeComparison
 from worker.daemon.monitoring.notifier import build_late_start_notification
-from worker.runtime.aftermath import close_mended, review_regressions, select_due
+from worker.runtime.left_by_operations import close_mended, review_regressions, select_due
 from worker.state.recorded_facts import RegressionRecords
 
 OPERATION = "restore-01M8MTFAYM5RFTMDZ3GRPBQR92"

@@ -5,7 +5,7 @@ from typing import get_args
 
 import pytest
 
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     RESOLVED_OUTCOME,
     SEVERITY_BY_OUTCOME,
     Notification,

@@ -18,7 +18,7 @@ from quorate.engine.operation import OperationProgress, StepRecord
 from quorate.etcd.members import EtcdStatus
 from quorate.inventory.stores import Store
 from quorate.monitoring.incidents import OF_OUTAGE, Cause, Handling, choose_handling
-from quorate.monitoring.notifications import LOG_OUTCOME, Notification
+from quorate.monitoring.notification_messages import LOG_OUTCOME, Notification
 from quorate.ports import ObjectStore, ObjectStores
 from tests.support.cluster.demo_cluster import etcd_status
 from tests.support.monitoring.daemon_metrics import MetricsExporter, MonitoredCluster, backup_manifest

@@ -12,7 +12,7 @@ import pytest
 from quorate.common.advice import Advice
 from quorate.common.errors import Unreachable
 from quorate.common.operation_ids import format_operation_id
-from quorate.monitoring.notifications import BackupObstacle
+from quorate.monitoring.notification_messages import BackupObstacle
 from tests.support.monitoring.daemon_metrics import MetricsExporter, MonitoredCluster, UnreachableStores
 from tests.support.monitoring.webhook_server import WebhookServer, run_webhook_server
 from worker.runtime.inventory_status import APPLIED, BROKEN, InventoryStatus, write_inventory_status

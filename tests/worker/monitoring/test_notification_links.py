@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.monitoring.notifications import APPROVAL_OUTCOME, Notification, build_webhook_body
+from quorate.monitoring.notification_messages import APPROVAL_OUTCOME, Notification, build_webhook_body
 
 CONSOLE = "https://quorate.example.org"
 WAITING = Notification("restore-1/approval", 0.0, "prod", "restore-1", "restore", APPROVAL_OUTCOME)

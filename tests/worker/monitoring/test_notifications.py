@@ -18,7 +18,7 @@ from quorate.engine.operation import AwaitedApproval, Hold
 from quorate.engine.plan import HoldChoice
 from quorate.inventory.parser import parse_inventory
 from quorate.monitoring.metrics import RunOutcome
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     OUTAGE_OUTCOMES,
     SEVERITY_BY_OUTCOME,
     Notification,
@@ -31,7 +31,7 @@ from tests.support.cluster.demo_cluster import INVENTORY
 from tests.support.monitoring.daemon_metrics import MetricsExporter, MonitoredCluster
 from tests.support.monitoring.webhook_server import WebhookServer, run_webhook_server
 from tests.support.report.sample_reports import drill_result
-from worker.daemon.monitoring.webhook_notifications import GIVE_UP_AFTER_S, DeadMansSwitch, NotificationOutbox
+from worker.daemon.monitoring.webhook_delivery import GIVE_UP_AFTER_S, DeadMansSwitch, NotificationOutbox
 from worker.runtime.proxies import find_proxy
 from worker.service.inputs import make_operation_id
 

@@ -8,7 +8,7 @@ from quorate.common.errors import Denied
 from quorate.engine.passkeys import PasskeyAssertion
 from worker.console.request import ConsoleRequest
 from worker.console.routes import Action, Page, Right
-from worker.service.console.access import INVITATION, PASSKEY
+from worker.service.console.authentication import INVITATION, PASSKEY
 
 # Log in by a link of `quorate console`, and log out.
 

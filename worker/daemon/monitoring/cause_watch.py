@@ -21,7 +21,7 @@ from quorate.monitoring.incidents import (
     list_store_symptoms,
     name_symptom,
 )
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     BLOCKED_OUTCOME,
     OUTAGE_OUTCOMES,
     STORE_FAILING_S,

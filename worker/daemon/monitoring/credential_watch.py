@@ -13,7 +13,7 @@ from quorate.diagnosis.certificates import diagnose_own_credentials
 from quorate.etcd.members import build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.monitoring.incidents import format_incident
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     EXPIRING_OUTCOME,
     BackupObstacle,
     Notification,

@@ -9,7 +9,7 @@ from enum import IntEnum
 
 from worker.daemon.monitoring.fleet_observations import ClusterObservations
 from worker.daemon.monitoring.pacing import DEFAULT_PACING, Pacing
-from worker.runtime.small_wirings import open_survey_wiring
+from worker.runtime.partial_wiring import open_survey_wiring
 from worker.runtime.wiring import Wiring
 from worker.service.diagnosis.cluster_health import ClusterHealth, read_cluster_health, read_detailed_health
 

@@ -16,7 +16,7 @@ from quorate.drill.coverage import DrillCoverage
 from quorate.engine.temporal_names import parse_schedule_cluster
 from quorate.etcd.data_loss import LossEstimate
 from quorate.etcd.members import MemberStatuses
-from quorate.monitoring.notifications import BackupObstacle
+from quorate.monitoring.notification_messages import BackupObstacle
 from quorate.runbooks.row import Lock
 from quorate.runbooks.table import ROUTINE_KINDS, get_abilities, get_lock
 from worker.daemon.monitoring.fleet_observations import (

@@ -13,7 +13,7 @@ from quorate.common.errors import Failed
 from quorate.diagnosis.context import DiagnosisContext
 from quorate.monitoring.incidents import format_incident
 from quorate.monitoring.metrics import MetricSample, RunOutcome
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     BLOCKED_OUTCOME,
     EXPIRING_OUTCOME,
     NOT_IN_FORCE_OUTCOME,
@@ -30,15 +30,15 @@ from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.daemon.monitoring.obstacle_watch import ObstacleWatch
 from worker.daemon.monitoring.pacing import Pacing
 from worker.daemon.monitoring.periodic_checks import PeriodicCheck, run_and_describe_failure
-from worker.daemon.monitoring.webhook_notifications import (
+from worker.daemon.monitoring.webhook_delivery import (
     OUTBOX_FILE,
     DeadMansSwitch,
     NotificationOutbox,
     WebhookReceiver,
 )
 from worker.inventory_file import Settings
-from worker.runtime.aftermath import START_S, close_mended, select_due
 from worker.runtime.inventory_status import read_inventory_status
+from worker.runtime.left_by_operations import START_S, close_mended, select_due
 from worker.runtime.wiring import Wiring
 from worker.state.recorded_facts import OpenRegression, RegressionRecords
 

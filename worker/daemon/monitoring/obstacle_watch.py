@@ -12,7 +12,7 @@ from quorate.backup.encryption_consent import advise_new_key, describe_missing_c
 from quorate.diagnosis.change_log import LATE_S, diagnose_change_log
 from quorate.monitoring.incidents import format_incident
 from quorate.monitoring.metrics import MetricSample, RunOutcome
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     BLOCKED_OUTCOME,
     LOG_OUTCOME,
     UNENCRYPTED_OUTCOME,

@@ -23,7 +23,7 @@ from quorate.monitoring.metrics import (
     sample_failed_backups,
     sample_runs,
 )
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     Notification,
     build_run_notifications,
 )
@@ -34,7 +34,7 @@ from worker.daemon.monitoring.cluster_monitor import ClusterMonitor
 from worker.daemon.monitoring.fleet_watch import FleetWatch
 from worker.daemon.monitoring.metrics_server import MetricBoard
 from worker.daemon.monitoring.pacing import get_pacing
-from worker.daemon.monitoring.webhook_notifications import (
+from worker.daemon.monitoring.webhook_delivery import (
     GIVE_UP_AFTER_S,
 )
 from worker.inventory_file import Settings

@@ -31,7 +31,7 @@ from quorate.etcd.members import EtcdStatus, build_etcd_target
 from quorate.inventory.models import Cluster
 from quorate.inventory.policies import FaultKind
 from quorate.monitoring.metrics import RunOutcome
-from quorate.monitoring.notifications import MENDING_OUTCOME, PROPOSED_OUTCOME, Notification
+from quorate.monitoring.notification_messages import MENDING_OUTCOME, PROPOSED_OUTCOME, Notification
 from quorate.node.facts.probe import Probe
 from quorate.remote.command import build_node
 from quorate.runbooks.row import Lock

@@ -13,7 +13,7 @@ from quorate.monitoring.metrics import (
     MetricSample,
     sample_active_operations,
 )
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     Notification,
     build_approval_notification,
     build_hold_notification,

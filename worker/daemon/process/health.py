@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from quorate.common.advice import advise
 from quorate.common.errors import Unreachable
-from quorate.monitoring.notifications import BackupObstacle
+from quorate.monitoring.notification_messages import BackupObstacle
 from worker.daemon.process.logging_setup import rotate_logs
 from worker.inventory_file import Settings
 from worker.runtime.health_file import STUCK_S, build_stuck_obstacle, open_health_file

@@ -20,7 +20,7 @@ from quorate.runbooks.table import get_runbook
 from worker.daemon.inventory_reload import InventoryInForce
 from worker.daemon.temporal.admission import AdmissionActivity
 from worker.runtime.operations_client import OperationsClient
-from worker.runtime.small_wirings import open_survey_wiring
+from worker.runtime.partial_wiring import open_survey_wiring
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.run import CHECKS_ADAPTER, digest_cluster_settings
 from worker.service.operations.requests import approve_shown_plan

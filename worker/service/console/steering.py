@@ -26,7 +26,7 @@ from worker.inventory_file import Settings
 from worker.runtime.operations_client import OperationsClient
 from worker.runtime.wiring import Wiring
 from worker.scenarios import find_scenario
-from worker.service.console.access import Person
+from worker.service.console.authentication import Person
 from worker.service.console.operation_detail import Face, OperationDetail
 from worker.service.inputs import make_operation_id
 from worker.service.operations.open_operation import advise_approval

@@ -47,7 +47,7 @@ from quorate.ports import ApiHealthReader
 from quorate.restore.moments import MOMENT_OPTION
 from quorate.runbooks.row import Outcome
 from quorate.runbooks.table import moves_backups
-from worker.runtime.aftermath import find_former_node_findings, find_regression_findings
+from worker.runtime.left_by_operations import find_former_node_findings, find_regression_findings
 from worker.runtime.wiring import Wiring
 from worker.service.diagnosis.cluster_summary import (
     ChangeLogSummary,

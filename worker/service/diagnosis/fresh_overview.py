@@ -17,7 +17,7 @@ from quorate.inventory.models import Cluster
 from worker.inventory_file import Settings
 from worker.runtime.daemon_status import is_daemon_running
 from worker.runtime.health_file import read_daemon_obstacles
-from worker.runtime.small_wirings import open_survey_wiring
+from worker.runtime.partial_wiring import open_survey_wiring
 from worker.runtime.temporal_connection import query_few_at_once
 from worker.runtime.wiring import Wiring
 from worker.service.diagnosis.cluster_health import (

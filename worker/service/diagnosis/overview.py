@@ -29,7 +29,7 @@ from worker.state import state_directory
 from worker.state.damaged_files import find_damaged_files
 
 if TYPE_CHECKING:
-    from quorate.monitoring.notifications import BackupObstacle
+    from quorate.monitoring.notification_messages import BackupObstacle
     from worker.inventory_file import Settings
 
 

@@ -11,7 +11,7 @@ from quorate.inventory.models import Cluster
 from quorate.node.programs.restore_tool import find_restore_tool
 from quorate.remote.command import build_node
 from quorate.restore.distributions import add_bootstrap_steps
-from quorate.restore.outage import PLANNING_COST, RestoreVolume, estimate_restore, estimate_stored_bytes
+from quorate.restore.durations import PLANNING_COST, RestoreVolume, estimate_restore, estimate_stored_bytes
 from quorate.restore.runbook import EQUIP_STEP, UNEQUIP_STEP, select_restore_steps
 from worker.runtime.wiring import Wiring
 from worker.service.doctor.check import DoctorCheck, build_warning

@@ -8,8 +8,7 @@ from quorate.common.advice import NO_ADVICE, Advice, advise
 from quorate.common.errors import QuorateError
 from quorate.common.quantities import format_size
 from worker.inventory_file import Settings
-from worker.runtime import daemon_status, temporal_server
-from worker.runtime import temporal_server as server_access
+from worker.runtime import daemon_status, server_access, temporal_server
 from worker.runtime.health_file import read_daemon_obstacles
 from worker.service.doctor.check import DoctorCheck, build_failure, build_warning, run_check
 from worker.service.server_query import query_server_or_none

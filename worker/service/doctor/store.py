@@ -16,7 +16,7 @@ from quorate.inventory.fields import LockMode
 from quorate.inventory.stores import Store
 from quorate.ports import ObjectStore, ObjectStores
 from worker.runtime.credential_expiry import read_sas_end
-from worker.runtime.small_wirings import build_rehearsal_services
+from worker.runtime.partial_wiring import build_rehearsal_services
 from worker.service.doctor.check import (
     DoctorCheck,
     WarningText,

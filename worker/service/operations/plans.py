@@ -11,7 +11,7 @@ from quorate.engine.plan import Gate, Plan
 from quorate.engine.recovery_option import RecoveryOption
 from quorate.engine.step_input import NodeStepInput
 from quorate.node.programs.restore_tool import advise_fetch
-from quorate.restore.longer_look import LONGER_LOOK_OPTION
+from quorate.restore.longer_timeout import LONGER_LOOK_OPTION
 from quorate.restore.moments import BEFORE_SHRINK_OPTION, MOMENT_OPTION
 from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE
 from worker.service.operations.sandbox_advice import REHEARSAL_GATE

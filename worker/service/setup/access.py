@@ -30,7 +30,7 @@ from quorate.remote.ssh_destination import (
     build_ssh_settings,
     select_identities,
 )
-from worker.runtime.small_wirings import InitWiring
+from worker.runtime.partial_wiring import InitWiring
 from worker.service.setup.destinations import Destinations, choose_inventory_host, rename_host
 from worker.service.setup.dialog import SetupDialog, advise_repeat
 from worker.service.setup.files import append_line

@@ -12,7 +12,7 @@ from quorate.cluster.discovery.node_survey import CLIENT_PORT, NOT_ASKED, Visite
 from quorate.common.errors import BadInput
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import bracket_ipv6
-from worker.runtime.small_wirings import InitWiring, build_address_discovery
+from worker.runtime.partial_wiring import InitWiring, build_address_discovery
 from worker.service.setup.dialog import SetupDialog
 from worker.service.setup.discovery import (
     InitOptions,

@@ -52,7 +52,7 @@ from quorate.node.tls.leaf_files import API_CLIENT_AUTHORITY
 from quorate.ports import SecretResolver
 from quorate.remote.command import Node
 from worker.inventory_file import Settings, read_included
-from worker.runtime.small_wirings import InitWiring
+from worker.runtime.partial_wiring import InitWiring
 from worker.service.setup.access import HostKeyPins, NodeAccess
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat

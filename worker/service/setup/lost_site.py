@@ -27,7 +27,7 @@ from quorate.restore.site.new_entry import BlankMachine, build_new_entry, list_l
 from quorate.restore.site.node_files import HOSTNAME_FILE
 from quorate.restore.site.plan import SITE_PAGE, require_supported
 from worker.inventory_file import Settings
-from worker.runtime.small_wirings import InitWiring
+from worker.runtime.partial_wiring import InitWiring
 from worker.service.setup.access import NodeAccess
 from worker.service.setup.destinations import Destinations
 from worker.service.setup.dialog import SetupDialog, advise_repeat

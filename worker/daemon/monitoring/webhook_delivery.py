@@ -14,7 +14,7 @@ from quorate.common.errors import Denied, Failed, QuorateError
 from quorate.inventory.daemon_settings import Webhook
 from quorate.monitoring.incidents import Handling
 from quorate.monitoring.metrics import MetricSample
-from quorate.monitoring.notifications import (
+from quorate.monitoring.notification_messages import (
     RESOLVED_OUTCOME,
     Notification,
     build_resolution,

@@ -16,8 +16,8 @@ from quorate.etcd.key_differences import KeyDifference
 from quorate.inventory.distributions import DISTRIBUTIONS, Distribution
 from quorate.node.facts.processes import API_SERVER_PROGRAM
 from quorate.node.supervision.supervised_processes import is_stop_command
+from quorate.restore.canary_writes import PUTS_IN_FLIGHT, PUTS_PER_S
 from quorate.restore.distributions import describe_reinstalled_agents
-from quorate.restore.extra_steps import PUTS_IN_FLIGHT, PUTS_PER_S
 
 # The measured outage of a restore, taken from the nodes' receipts instead of request times.
 
