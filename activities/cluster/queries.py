@@ -64,6 +64,7 @@ def try_asking[T](ask: Callable[..., T], *about: object) -> T | NoAnswer:
             late=isinstance(error, Unreachable) and error.late,
             output=error.output if isinstance(error, CommandFailed) else "",
             has_expired_certificate=isinstance(error, TlsRefused) and error.has_expired,
+            problem=error.problem if error.subject else "",
         )
 
 

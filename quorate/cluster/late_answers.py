@@ -162,7 +162,7 @@ CLOCK_OFFSET_S_MAX = 60.0  # allowed clock difference to the nodes; a survey tak
 def find_unreadable_members(
     settings: Cluster, seen: ClusterState, refusals: frozenset[str] = REFUSAL_KINDS
 ) -> dict[str, str]:
-    """Return by member why its answer cannot be read.
+    """Return by member why its answer cannot be read. The reasons leave out the request, so that they can be grouped.
 
     A member that refuses the connection has answered. One that accepts it and stays silent may only wait for the
     others, as after a power cut. If all members do that, they may as well serve other clients.
@@ -176,12 +176,12 @@ def find_unreadable_members(
         if member.name not in ill and isinstance(each := seen.etcd.get(member.name), NoAnswer)
     }
     refusing = {
-        m.name: each.reason
+        m.name: each.describe_problem()
         for m, each in silent.items()
         if each.kind in refusals and not is_member_down(settings, m, seen)
     }
     mute = {
-        m.name: f"it accepts connections but does not answer ({each.reason})"
+        m.name: f"it accepts connections but does not answer ({each.describe_problem()})"
         for m, each in silent.items()
         if each.kind not in REFUSAL_KINDS and is_member_hanging(settings, m, seen)
     }
@@ -221,7 +221,7 @@ def describe_unreadable_members(
         return explain_timed_out_reads(settings, seen)
     by_reason, unreadable = dict[str, list[str]](), find_unreadable_members(settings, seen, refusals)
     for name, reason in unreadable.items():
-        by_reason.setdefault(reason.rpartition("): ")[2], []).append(name)
+        by_reason.setdefault(reason, []).append(name)
     said = [f"{', '.join(names)}: {reason}" for reason, names in by_reason.items()]
     if any(isinstance(each := seen.etcd[name], NoAnswer) and each.kind == LoginRefused.kind for name in unreadable):
         said.append(LOGIN_REMEDY)

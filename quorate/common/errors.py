@@ -40,15 +40,18 @@ from quorate.common.advice import NO_ADVICE, Advice
 
 
 class QuorateError(Exception):
-    """An error message with the names involved; `advice` is the command to run now."""
+    """An error message with the names involved; `advice` is the command to run now.
+
+    `subject` begins the message, and names the request or the node that has failed. `problem` is the rest.
+    """
 
     exit_code: ClassVar[int] = 1
     kind: ClassVar[str] = "internal"
     retryable: ClassVar[bool] = False
 
-    def __init__(self, message: str, *, next: Advice = NO_ADVICE) -> None:  # noqa: A002 - its name in the JSON
-        super().__init__(message)
-        self.advice = next
+    def __init__(self, message: str, *, subject: str = "", next: Advice = NO_ADVICE) -> None:  # noqa: A002 - its name in the JSON
+        super().__init__(f"{subject}: {message}" if subject else message)
+        self.subject, self.problem, self.advice = subject, message, next
 
     @property
     def next(self) -> str:
@@ -93,8 +96,15 @@ class Unreachable(QuorateError):
 
     exit_code, kind, retryable = 6, "unreachable", True
 
-    def __init__(self, message: str, *, next: Advice = NO_ADVICE, late: bool = False) -> None:  # noqa: A002
-        super().__init__(message, next=next)
+    def __init__(
+        self,
+        message: str,
+        *,
+        subject: str = "",
+        next: Advice = NO_ADVICE,  # noqa: A002
+        late: bool = False,
+    ) -> None:
+        super().__init__(message, subject=subject, next=next)
         self.late = late
 
 
@@ -128,8 +138,15 @@ class TlsRefused(Unreachable):
 
     kind = "tls-refused"
 
-    def __init__(self, message: str, *, has_expired: bool = False, next: Advice = NO_ADVICE) -> None:  # noqa: A002
-        super().__init__(message, next=next)
+    def __init__(
+        self,
+        message: str,
+        *,
+        subject: str = "",
+        has_expired: bool = False,
+        next: Advice = NO_ADVICE,  # noqa: A002
+    ) -> None:
+        super().__init__(message, subject=subject, next=next)
         self.has_expired = has_expired  # the member refuses Quorate's own certificate, which has expired
 
 
@@ -182,8 +199,15 @@ class Failed(QuorateError):
 
     exit_code, kind, retryable = 10, "failed", True
 
-    def __init__(self, message: str, *, next: Advice = NO_ADVICE, compacted: bool = False) -> None:  # noqa: A002
-        super().__init__(message, next=next)
+    def __init__(
+        self,
+        message: str,
+        *,
+        subject: str = "",
+        next: Advice = NO_ADVICE,  # noqa: A002
+        compacted: bool = False,
+    ) -> None:
+        super().__init__(message, subject=subject, next=next)
         self.compacted = compacted
 
 
@@ -240,9 +264,14 @@ class NoAnswer:
     late: bool = field(default=False, compare=False)  # a time-out: the target may only be slow
     output: str = field(default="", compare=False)  # the end of what a failed command printed
     has_expired_certificate: bool = field(default=False, compare=False)  # Quorate's own, which the target refuses
+    problem: str = field(default="", compare=False)  # the reason without its subject; "" if it has none
 
     def __str__(self) -> str:
         return self.reason
+
+    def describe_problem(self) -> str:
+        """Give the reason without the request or the node that begins it, for a text that names the target itself."""
+        return self.problem or self.reason
 
     @property
     def has_untrusted_host_key(self) -> bool:

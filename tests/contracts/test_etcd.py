@@ -20,7 +20,7 @@ from activities.adapters.etcd import etcd_rpc_pb2 as rpc
 from activities.adapters.etcd.client import GrpcEtcd, GrpcEtcds
 from activities.adapters.etcd.connection import ERROR_KINDS, map_grpc_error, map_grpc_errors
 from activities.adapters.local.local_secrets import LocalSecrets
-from activities.cluster.queries import write_absent_records
+from activities.cluster.queries import try_asking, write_absent_records
 from activities.drill.data_faults import remove_written_keys, write_own_keys
 from activities.streams.codecs import decompress_any
 from activities.streams.snapshot_reader import check_pages
@@ -782,6 +782,17 @@ def test_every_grpc_status_maps_to_an_error_kind(code: grpc.StatusCode) -> None:
     assert type(error) is ERROR_KINDS[code]
     late = code is grpc.StatusCode.DEADLINE_EXCEEDED
     assert str(error) == f"Put of a: {'it did not answer in time' if late else 'said'}"
+
+
+@pytest.mark.parametrize("code", grpc.StatusCode, ids=lambda code: code.name)
+def test_missing_answer_keeps_its_problem_apart_from_the_request(code: grpc.StatusCode) -> None:
+    def ask() -> None:
+        with map_grpc_errors("Status of a (https://a)"):
+            raise Said(code)
+
+    answer = try_asking(ask)
+    assert answer is not None
+    assert answer.reason == f"Status of a (https://a): {answer.describe_problem()}"
 
 
 @pytest.mark.parametrize(

@@ -469,7 +469,7 @@ class GrpcEtcd:
                 raise
         except Unreachable as error:
             if is_tls_error(error) and (why := self.refusal()):
-                raise TlsRefused(f"{what}: {why}", has_expired=why.has_expired) from error
+                raise TlsRefused(str(why), subject=what, has_expired=why.has_expired) from error
             raise
         self.login.forget()
         with map_grpc_errors(what):

@@ -101,20 +101,20 @@ def map_grpc_error(error: Exception, what: str) -> QuorateError:
     code = getattr(error, "code", lambda: grpc.StatusCode.UNKNOWN)()
     said = getattr(error, "details", lambda: None)() or str(error) or type(error).__name__
     if is_too_large(error):
-        return Failed(describe_excess(f"{what}: the answer", ANSWER_BYTES_MAX))
+        return Failed(describe_excess("the answer", ANSWER_BYTES_MAX), subject=what)
     if any(each in said for each in REFUSED_MESSAGES):
-        return LoginRefused(f"{what}: {said}")
+        return LoginRefused(said, subject=what)
     if "too many operations in txn" in said:
         said += "; raise etcd's flag max-txn-ops to 128, for example with `quorate set-flags`"
     if said.startswith("failed to connect to all addresses"):
         said = said.rpartition(": ")[2]  # "Connection refused (111)", after the list of all attempts
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
-        return Unreachable(f"{what}: it did not answer in time", late=True)
+        return Unreachable("it did not answer in time", subject=what, late=True)
     if ERROR_KINDS.get(code) is Unreachable and TIMEOUT_ERROR.search(said):
-        return Unreachable(f"{what}: {said}", late=True)
+        return Unreachable(said, subject=what, late=True)
     if ERROR_KINDS.get(code) is Failed:
-        return Failed(f"{what}: {said}", compacted="has been compacted" in said)
-    return ERROR_KINDS.get(code, Unreachable)(f"{what}: {said}")
+        return Failed(said, subject=what, compacted="has been compacted" in said)
+    return ERROR_KINDS.get(code, Unreachable)(said, subject=what)
 
 
 @contextmanager
@@ -158,8 +158,8 @@ class EtcdLogin:
         except LoginRefused as error:
             if self.password == self.password.strip():
                 raise
-            message = f"{error}; the password begins or ends with white space, which counts as a part of it"
-            raise LoginRefused(message, next=error.advice) from error
+            message = f"{error.problem}; the password begins or ends with white space, which counts as a part of it"
+            raise LoginRefused(message, subject=error.subject, next=error.advice) from error
         except Failed as error:
             if AUTH_OFF_MESSAGE in str(error):
                 return ""

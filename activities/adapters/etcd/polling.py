@@ -95,7 +95,8 @@ class PolledMember:
             return self._build_silence(describe_socket_error(error), late=isinstance(error, TimeoutError))
 
     def _build_silence(self, reason: str, *, late: bool = False) -> NoAnswer:
-        return NoAnswer(f"Status of {self.target.name} ({self.target.url}): {reason}", Unreachable.kind, late=late)
+        request = f"Status of {self.target.name} ({self.target.url})"
+        return NoAnswer(f"{request}: {reason}", Unreachable.kind, late=late, problem=reason)
 
     def close(self) -> None:
         self.probe.close()

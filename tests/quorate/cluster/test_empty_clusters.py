@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.data_source import find_member_source
+from quorate.cluster.late_answers import describe_unreadable_members
 from quorate.cluster.state import ClusterState, Lineage
 from quorate.common.errors import CommandFailed, CredentialUnreadable, LoginRefused, NoAnswer, TlsRefused, Unreachable
 from quorate.diagnosis.context import DiagnosisContext
@@ -200,13 +201,19 @@ def test_member_in_replaced_cluster_is_replaced_while_majority_serves(settings: 
 class TestUnreachableMembers:
     """Every unit is active: the cluster may well serve, only not us."""
 
-    REASON = (
-        "Status of a (https://a): it refuses the client certificate client.crt, which expired on 2026-11-20 10:45Z"
-    )
+    REASON = "it refuses the client certificate client.crt, which expired on 2026-11-20 10:45Z"
 
     def unseen(self, kind: str, reason: str = REASON, **changes: object) -> ClusterState:
-        answer = NoAnswer(reason, kind, has_expired_certificate=(kind, reason) == (TlsRefused.kind, self.REASON))
-        refused: dict[str, EtcdStatus | NoAnswer] = dict.fromkeys("abc", answer)
+        has_expired = (kind, reason) == (TlsRefused.kind, self.REASON)
+        refused: dict[str, EtcdStatus | NoAnswer] = {
+            name: NoAnswer(
+                f"Status of {name} (https://{name}): {reason}",
+                kind,
+                has_expired_certificate=has_expired,
+                problem=reason,
+            )
+            for name in "abc"
+        }
         base = change_state(
             FROZEN, nodes=dict.fromkeys("abc", node()), etcd=refused, disks=dict.fromkeys("abc", SURVIVOR)
         )
@@ -253,6 +260,13 @@ class TestUnreachableMembers:
         }
         seen = self.unseen("unreachable", "no answer within 3 s", nodes=nodes)
         assert seen_as in found(seen, settings)
+
+    def test_hanging_members_are_described_together_in_a_whole_sentence(self, settings: Cluster) -> None:
+        nodes = dict.fromkeys("abc", replace(node(), listening=frozenset({11})))
+        seen = self.unseen("unreachable", "it did not answer in time", nodes=nodes)
+        assert describe_unreadable_members(settings, seen) == (
+            "a, b, c: it accepts connections but does not answer (it did not answer in time)"
+        )
 
     def test_member_without_leader_counts_as_observed(self, settings: Cluster) -> None:
         lone = etcd_status("1", cluster_id="c1", leader="", revision=FAR + 900)
