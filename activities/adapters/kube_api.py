@@ -32,6 +32,7 @@ from quorate.kubernetes.api_health import (
     ApiHealth,
     WebhookRejection,
     describe_failed_checks,
+    is_unready_despite_etcd,
     list_webhook_owners,
     parse_leader_lease,
     parse_webhook_rejection,
@@ -338,7 +339,11 @@ class KubeApi:
             raise REFUSAL_STATUSES[status](f"{self.url} refuses {method} {path}: {said[:300]}")
         if status >= 400:
             reason = describe_failed_checks(said) or said[:300]
-            raise Unreachable(f"{self.url} answers {method} {path} with {status}: {reason}")
+            raise Unreachable(
+                f"{self.url} answers {method} {path} with {status}: {reason}",
+                http_status=status,
+                passes_etcd_check=is_unready_despite_etcd(said),
+            )
         try:
             found: dict[str, Any] = json.loads(said) if said.startswith("{") else {}
         except ValueError, RecursionError:

@@ -39,7 +39,6 @@ from quorate.common.link import SURVEY_ROUND_TRIPS
 from quorate.engine.before_and_after import LOOK_S, LookInput
 from quorate.inventory.machines import ApiServer, Member
 from quorate.inventory.models import Cluster
-from quorate.kubernetes.api_health import ETCD_CHECK_PASSES
 from quorate.kubernetes.kubeadm import RunningImages
 from quorate.node.facts.probe import NodeState
 from quorate.node.facts.running_services import (
@@ -51,7 +50,7 @@ from quorate.node.facts.running_services import (
 from quorate.ports import ApiServerClient, Certificates, RemoteNodes
 from quorate.remote.command import Node, build_node
 
-INTERNAL_ERROR = " with 500: "
+INTERNAL_ERROR = 500  # the answer of an API server that cannot decrypt
 OBJECTS_S = 10.0  # for an API server that has just answered
 Earlier = tuple[Observation, ...] | None  # the observations to look for again; None for a first look
 
@@ -199,10 +198,14 @@ def check_api_server(api: ApiServerClient) -> tuple[str, str]:
     decrypt its Secrets fails those checks too, and for good.
     """
     unready = find_error(api.ready)
-    if unready and not (isinstance(unready, Forbidden) or ETCD_CHECK_PASSES in str(unready)):
+    may_be_starting = isinstance(unready, Forbidden) or (
+        isinstance(unready, Unreachable) and unready.passes_etcd_check
+    )
+    if unready and not may_be_starting:
         return NOT_READY, " ".join(str(unready).split())
     unread = find_error(api.read_secret)
-    if unread and (not unready or INTERNAL_ERROR in str(unread)):
+    is_internal_error = isinstance(unread, Unreachable) and unread.http_status == INTERNAL_ERROR
+    if unread and (not unready or is_internal_error):
         return NO_SECRETS, " ".join(str(unread).split())
     return (STARTING, " ".join(str(unready).split())) if unready else (SERVING, "")
 

@@ -92,7 +92,11 @@ class NotApproved(QuorateError):
 
 
 class Unreachable(QuorateError):
-    """`late` marks a time-out of a target that may only be slow, and would answer after a longer wait."""
+    """`late` marks a time-out of a target that may only be slow, and would answer after a longer wait.
+
+    `http_status` is that of an API server's answer; 0 if there is none. `passes_etcd_check` marks an API server that
+    is not ready only because of other checks.
+    """
 
     exit_code, kind, retryable = 6, "unreachable", True
 
@@ -103,9 +107,11 @@ class Unreachable(QuorateError):
         subject: str = "",
         next: Advice = NO_ADVICE,  # noqa: A002
         late: bool = False,
+        http_status: int = 0,
+        passes_etcd_check: bool = False,
     ) -> None:
         super().__init__(message, subject=subject, next=next)
-        self.late = late
+        self.late, self.http_status, self.passes_etcd_check = late, http_status, passes_etcd_check
 
 
 class Denied(Unreachable):

@@ -102,12 +102,19 @@ def find_called_service(message: str) -> tuple[str, str] | None:
 
 # Say in plain words what an API server has answered to /readyz.
 
-ETCD_CHECK_PASSES = "its check of etcd passes"
+
+def list_failed_checks(answer: str) -> list[str]:
+    return re.findall(r"^\[-\](\S+)", answer, re.MULTILINE)
+
+
+def is_unready_despite_etcd(answer: str) -> bool:
+    """Tell whether checks fail although that of etcd passes."""
+    return bool(list_failed_checks(answer)) and "[+]etcd ok" in answer
 
 
 def describe_failed_checks(answer: str) -> str:
     """Name the checks that fail; "" if the answer lists none."""
-    if not (failed := re.findall(r"^\[-\](\S+)", answer, re.MULTILINE)):
+    if not (failed := list_failed_checks(answer)):
         return ""
-    etcd = f" ({ETCD_CHECK_PASSES})" if "[+]etcd ok" in answer else ""
+    etcd = " (its check of etcd passes)" if is_unready_despite_etcd(answer) else ""
     return f"it is not ready, because these checks fail: {', '.join(failed)[:300]}{etcd}"

@@ -13,8 +13,8 @@ from quorate.common.errors import Forbidden, QuorateError, Unreachable
 from quorate.kubernetes.api_health import describe_failed_checks
 
 NO_ETCD = Unreachable(describe_failed_checks("[+]ping ok\n[-]etcd failed"))
-NO_INFORMERS = Unreachable(describe_failed_checks("[+]etcd ok\n[-]informer-sync failed"))
-NO_KEY = Unreachable("api answers GET /api/v1/secrets?limit=1 with 500: no matching prefix found")
+NO_INFORMERS = Unreachable(describe_failed_checks("[+]etcd ok\n[-]informer-sync failed"), passes_etcd_check=True)
+NO_KEY = Unreachable("api answers GET /api/v1/secrets?limit=1 with 500: no matching prefix found", http_status=500)
 NO_RIGHTS = Forbidden("api refuses GET")
 
 
@@ -47,6 +47,26 @@ def test_only_a_server_that_may_become_ready_is_starting(
     unready: QuorateError | None, unread: QuorateError | None, state: str
 ) -> None:
     assert check_api_server(AnsweringServer(unready, unread))[0] == state
+
+
+@pytest.mark.parametrize(
+    ("checks", "secrets_status", "state"),
+    [
+        (b"[+]etcd ok\n[-]informer-sync failed", 500, NO_SECRETS),
+        (b"[+]etcd ok\n[-]informer-sync failed", 503, STARTING),
+        (b"[+]ping ok\n[-]etcd failed", 500, NOT_READY),
+    ],
+)
+def test_state_follows_from_http_answers_of_unready_server(
+    checks: bytes, secrets_status: int, state: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def answer(_method: str, url: str, **_: object) -> urllib3.HTTPResponse:
+        body, status = (checks, 500) if url == "/readyz" else (b"no Secret", secrets_status)
+        return urllib3.HTTPResponse(BytesIO(body), status=status, preload_content=False)
+
+    pool = urllib3.PoolManager()
+    monkeypatch.setattr(pool, "request", answer)
+    assert check_api_server(KubeApi("api", pool, ""))[0] == state
 
 
 def test_time_out_shows_no_state() -> None:
