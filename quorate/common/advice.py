@@ -40,6 +40,11 @@ class Advice:
     def runs_quorate(self) -> bool:
         return self.command.startswith(f"{PROGRAM} ") or (self.command == PROGRAM and bool(self.arguments))
 
+    @property
+    def words(self) -> tuple[str, ...]:
+        """The program, its subcommands and its arguments, however they are divided between the two fields."""
+        return (*self.command.split(), *self.arguments)
+
     def with_comment(self, comment: str, then: Advice | None = None) -> Advice:
         return replace(self, comment=comment, then=then)
 
@@ -50,10 +55,10 @@ class Advice:
     def format_command(self, *, config: str = "", timeout_s: float = 0.0) -> str:
         """Format the command without its comment. A command of Quorate gets the root options that it lacks."""
         line = " ".join((self.command, *map(shlex.quote, self.arguments)))
-        if not self.runs_quorate or line.startswith(f"{PROGRAM} --config "):
+        if not self.runs_quorate or self.words[1:2] == ("--config",):
             return line
         options = ["--config", shlex.quote(config)] if config else []
-        if timeout_s and not line.startswith(f"{PROGRAM} --timeout "):
+        if timeout_s and self.words[1:2] != ("--timeout",):
             options += ["--timeout", f"{timeout_s:g}s"]
         return " ".join((PROGRAM, *options, line.removeprefix(f"{PROGRAM} ")))
 

@@ -13,7 +13,7 @@ from quorate.runbooks.table import find_runbook
 
 def find_refused_runbook(settings: Cluster, advice: Advice) -> str:
     """Return the runbook that the advice or its second command would start or plan in vain; "" if there is none."""
-    words = (*advice.command.split(), *advice.arguments)[1:] if advice.runs_quorate else ()
+    words = advice.words[1:] if advice.runs_quorate else ()
     runbook = find_runbook(next((word for word in words if word != "plan"), ""))
     if runbook and runbook.changes_nodes and not settings.is_managed(runbook.name):
         return runbook.name

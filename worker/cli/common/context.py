@@ -1,6 +1,5 @@
 """The context of a command: the root options, the selected inventory, the typed command, and its answer."""
 
-import re
 import shlex
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
 
 
-STORE_READERS = re.compile(r"quorate ((plan )?restore|undelete|revert|changes) ")
+STORE_READERS = (("restore",), ("plan", "restore"), ("undelete",), ("revert",), ("changes",))
 
 
 @dataclass(slots=True)
@@ -148,7 +147,9 @@ class CliContext:
 
 
 def keep_store(advice: Advice, store: str) -> Advice:
-    reads_store = STORE_READERS.match(advice.format_command())
+    """Add `--store` to a command that reads a store. One without arguments names no cluster, and stays as it is."""
+    words = advice.words[1:] if advice.runs_quorate else ()
+    reads_store = any(words[: len(each)] == each and len(words) > len(each) for each in STORE_READERS)
     return advice.with_arguments("--store", store) if reads_store and "--store" not in advice.arguments else advice
 
 

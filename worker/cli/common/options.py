@@ -233,7 +233,7 @@ def read_moment_choice(at: str | None, revision: int | None) -> MomentChoice | N
 
 def find_offered_revision(advice: Advice) -> str:
     """Return the revision if the advice offers a moment in place of one that cannot be restored; else ""."""
-    match (*advice.command.split(), *advice.arguments):
+    match advice.words:
         case (program, "plan", "restore", _, "--revision", revision) if program == PROGRAM:
             return revision
     return ""

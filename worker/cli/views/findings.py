@@ -133,8 +133,7 @@ def find_advised_way(ways: Sequence[RecoveryOption], advice: Advice) -> Recovery
     """Find the way that the advice leads to, perhaps after another command and with more options."""
     while advice.then:
         advice = advice.then
-    command = advice.format_command()
-    matches = (way for way in ways if f"{command} ".startswith(f"{way.advice.format_command()} "))
+    matches = (way for way in ways if way.advice and advice.words[: len(way.advice.words)] == way.advice.words)
     return max(matches, key=lambda way: len(way.command), default=None)
 
 

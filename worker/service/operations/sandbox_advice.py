@@ -43,7 +43,7 @@ def complete_advice(advice: Advice, load_inventory: Callable[[], Inventory], typ
 
 def needs_member(advice: Advice, load_inventory: Callable[[], Inventory]) -> bool:
     """Tell whether a command is refused for lack of a sandbox, and a member's node would take its place."""
-    words = (*advice.command.split(), *advice.arguments)
+    words = advice.words
     words = words[: words.index("--")] if "--" in words else words
     if not advice.runs_quorate or ON_MEMBER in words:
         return False
