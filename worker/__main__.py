@@ -121,8 +121,8 @@ def report_error(error: QuorateError, cli: CliContext, *, json: bool) -> None:
     if json:
         print_json({"error": build_error_answer(error).to_json(cli.format_advice)})
         return
-    lines = format_error_lines(str(error), cli.format_advice(error.advice))
-    print_warning(lines.removeprefix("error: ") if isinstance(error, Detached) else lines)
+    label = "" if isinstance(error, Detached) else "error: "
+    print_warning(format_error_lines(str(error), cli.format_advice(error.advice), label=label))
 
 
 def convert_temporal_refusal(error: Exception) -> Unreachable | None:

@@ -237,7 +237,7 @@ class Drill(DrillWatch):
         await self.await_recovery(number, stage)
 
     async def await_return(self, number: int, stage: Stage, fault: FaultInput) -> None:
-        task, title = replace(fault, step="return", turn=self.take_turn()), f"{stage.title}: {RETURN_TITLE}"
+        task, title = replace(fault, step="return", turn=self.take_turn()), self.add_step_title(stage, RETURN_TITLE)
         patience_s = self.recover_s + FAULT_STEP_S
         check = await self.run_step(f"return-{number}", title, "drill.await_return", task, Check, patience_s)
         self.add_observations(checks=(check,))
@@ -340,13 +340,13 @@ class Drill(DrillWatch):
         self, number: int, stage: Stage, verb: str, result_type: type[T], damaged_backup: DamagedBackup | None = None
     ) -> T:
         task = DamageInput(self.request, verb, self.take_turn(), damaged_backup)
-        title = f"{stage.title}: {SPOIL_TITLES[verb]}"
+        title = self.add_step_title(stage, SPOIL_TITLES[verb])
         return await self.run_step(f"{verb}-{number}", title, f"drill.{verb}", task, result_type, SPOIL_S, bulk=True)
 
     async def run_key_step[T](self, number: int, stage: Stage, verb: str, result_type: type[T]) -> T:
         assert stage.mistake
         task = MistakeInput(self.request, verb, self.take_turn(), stage.mistake)
-        title = f"{stage.title}: {MISTAKE_TITLES[verb]}"
+        title = self.add_step_title(stage, MISTAKE_TITLES[verb])
         return await self.run_step(f"{verb}-{number}", title, f"drill.{verb}", task, result_type, MISTAKE_STEP_S)
 
     async def watch_fault(self, number: int, stage: Stage, victim: str) -> None:
@@ -391,7 +391,7 @@ class Drill(DrillWatch):
             silence_s = self.recover_s if key == "lay" else 0  # the node is silent for a while
             patience_s, attempts = FAULT_STEP_S + silence_s, 0
         task = replace(fault, step=key, turn=self.take_turn())
-        title = f"{stage.title}: {DRILL_STEP_BY_KEY[key].title.lower()}"
+        title = self.add_step_title(stage, DRILL_STEP_BY_KEY[key].title.lower())
         return await self.run_step(
             f"{key}-{number}", title, f"drill.{key}", task, Receipt, patience_s, attempts=attempts, place=name
         )
@@ -407,7 +407,7 @@ class Drill(DrillWatch):
         if not stage.abilities.restores_files:
             return situation
         task = DrillStepInput(self.request, "exposed", self.take_turn())
-        title = f"{stage.title}: {API_FILES_TITLE}"
+        title = self.add_step_title(stage, API_FILES_TITLE)
         files = await self.run_step(f"exposed-{number}", title, "drill.exposed", task, ApiServerFiles, LOOK_STEP_S)
         self.bundle_snapshot = files.snapshot
         return replace(situation, exposed=files)

@@ -75,6 +75,7 @@ class DrillStages(CancellableWork):
         self.observations = DrillObservations(began=0.0)
         self.steps: dict[tuple[str, str], StepRecord] = {}
         self.titles: dict[str, str] = {}
+        self.short_titles: dict[str, str] = {}  # without the title of the stage, by the whole title
         self.title = DRILL_STEPS[0].title
         self.is_recovering = False  # an operation that changes nodes has been started, and has not ended
         self.bundle_snapshot = ""  # the backup from whose bundle hidden files are laid
@@ -291,6 +292,12 @@ class DrillStages(CancellableWork):
         self.show_step(key, place, title, "done")
         return answer
 
+    def add_step_title(self, stage: Stage, short_title: str) -> str:
+        """Return the whole title of a step of this stage, and keep the short one for the chart."""
+        title = f"{stage.title}: {short_title}"
+        self.short_titles[title] = short_title
+        return title
+
     def show_step(self, key: str, place: str, title: str, state: str) -> None:
         previous = self.steps.get((key, place))
         now = workflow.time()
@@ -306,9 +313,9 @@ class DrillStages(CancellableWork):
             by_key.setdefault(key, []).append(step)
         by_key.pop("look", None)  # every stage repeats it, and it changes nothing
         titles = dict(self.titles)
-        for number, stage in enumerate(self.request.scenario.stages, 1):  # a chart has room only for a short title
+        for number in range(1, len(self.request.scenario.stages) + 1):  # a chart has room only for a short title
             own = (key for key in by_key if key.endswith(f"-{number}"))
-            titles |= {key: f"Stage {number}: {titles[key].removeprefix(f'{stage.title}: ')}" for key in own}
+            titles |= {key: f"Stage {number}: {self.short_titles.get(titles[key], titles[key])}" for key in own}
         periods = (
             DrillPeriod(
                 titles[key],

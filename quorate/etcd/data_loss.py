@@ -22,9 +22,12 @@ class LossEstimate:
     most_s: float
 
     def describe(self) -> str:
+        return f"{self.format_bounds()} of writes"
+
+    def format_bounds(self) -> str:
         """Round outwards, so that both bounds stay true."""
         least = f" and at least {format_age(int(self.least_s))}" if self.least_s >= 1 else ""
-        return f"at most {format_age_limit(self.most_s)}{least} of writes"
+        return f"at most {format_age_limit(self.most_s)}{least}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,9 +57,9 @@ def format_next(line: str, indent: int = 0, paint: Callable[[str], str] = str) -
     return "\n".join((label + paint(command), *remarks))
 
 
-def format_error_lines(message: str, next_command: str) -> str:
+def format_error_lines(message: str, next_command: str, *, label: str = "error: ") -> str:
     """Format an error and its next command. A quoted line is indented, so that it cannot pass for one of ours."""
-    error = re.sub(r"\n(?=\S)", "\n  ", f"error: {message}")
+    error = re.sub(r"\n(?=\S)", "\n  ", f"{label}{message}")
     return f"{error}\n{format_next(next_command)}" if next_command else error
 
 

@@ -108,7 +108,7 @@ class ClusterSummary:
         if self.loss is None:
             return UNKNOWN
         if any(each.ways for each in self.findings):  # rounded and worded as they are
-            return self.loss.describe().removesuffix(" of writes")
+            return self.loss.format_bounds()
         least, most = map(format_seconds, round_outwards(self.loss.least_s, self.loss.most_s))
         return f"{least} to {most}" if self.loss.least_s else f"at most {most}"
 
