@@ -299,14 +299,14 @@ class TestReconcile:
         await client.create_schedule(SCHEDULE_ID, older)
         promised = (await seen(client)).next_run_at
         assert promised
-        assert await reconcile_schedule(client, want) == "changed"
+        assert str(await reconcile_schedule(client, want)) == "changed"
         laid = await describe_schedule(client, SCHEDULE_ID)
         assert laid
         first, second, third, *_ = (at.timestamp() for at in laid.info.next_action_times)
         assert first <= max(promised, time.time() + SCHEDULE_CHANGE_S + 1)
         assert (second - first <= 900, third - second) == (True, 900)
         assert third % 900 == compute_schedule_offset_s("demo", 900)
-        assert await reconcile_schedule(client, want) == "kept"
+        assert str(await reconcile_schedule(client, want)) == "kept"
 
     async def test_schedule_update_keeps_pause_and_note(self, client: Client, tmp_path: Path) -> None:
         await reconcile_schedules(scheduled_settings(tmp_path), client)
@@ -360,7 +360,7 @@ class TestReconcile:
         nonsense = Schedule.model_construct(cron="not cron at all", every=None, jitter=0.0, time_zone="UTC")
         made = one(tmp_path)
         odd = replace(made, schedule=nonsense)
-        assert (await reconcile_schedule(client, odd)).startswith("refused: ")
+        assert str(await reconcile_schedule(client, odd)).startswith("refused: ")
         assert await read_schedule_status(client, SCHEDULE_ID) is None
 
 

@@ -165,7 +165,7 @@ async def rename_schedules(
             await client.get_schedule_handle(schedule_id).delete(rpc_timeout=RPC_TIMEOUT)
             log.info("schedule", id=renamed.id, done=f"takes the place of {schedule_id}")
         else:
-            log.info("schedule", id=schedule_id, done=await pause_orphaned(client, schedule_id))
+            log.info("schedule", id=schedule_id, done=str(await pause_orphaned(client, schedule_id)))
 
 
 # Refuse to start a new inventory that collides with a running one in the same Temporal namespace.

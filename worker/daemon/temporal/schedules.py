@@ -4,6 +4,8 @@ import asyncio
 import time
 from collections.abc import Awaitable
 from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from enum import StrEnum
 
 import structlog
 from temporalio.client import Client, ScheduleAlreadyRunningError, ScheduleState, ScheduleUpdate, ScheduleUpdateInput
@@ -26,6 +28,27 @@ FINAL_CODES = (RPCStatusCode.INVALID_ARGUMENT, RPCStatusCode.PERMISSION_DENIED, 
 ORPHANED_NOTE = "paused by Quorate: the inventory has no such schedule any more"
 RETRY_S = 30.0
 log = structlog.get_logger("quorate.daemon")
+
+
+class ScheduleOutcome(StrEnum):
+    CREATED = "created"
+    CREATED_ELSEWHERE = "created by another daemon"
+    CHANGED = "changed"
+    KEPT = "kept"
+    REFUSED = "refused"
+    PAUSED = "paused"
+    LEFT_PAUSED = "left paused"
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleResult:
+    """What has happened to one schedule, and why."""
+
+    outcome: ScheduleOutcome
+    reason: str | None = None
+
+    def __str__(self) -> str:
+        return str(self.outcome) if self.reason is None else f"{self.outcome}: {self.reason}"
 
 
 class ScheduleKeeper(ExitStack):
@@ -75,7 +98,7 @@ async def reconcile_schedules(
     ownership, started_at = read_ownership(settings), time.time()
     wanted = await asyncio.to_thread(list_wanted_schedules, settings, ownership)
     done = {} if digests is None else digests
-    listed_ids, results = set(await list_schedule_ids(client, ownership.names)), {}
+    listed_ids, results = set(await list_schedule_ids(client, ownership.names)), dict[str, ScheduleResult]()
     pacing = get_pacing(settings.inventory)
 
     async def reconcile_if_changed(schedule: WantedSchedule) -> None:
@@ -83,9 +106,10 @@ async def reconcile_schedules(
         if done.pop(schedule.id, "") != digest or schedule.id not in listed_ids:
             results[schedule.id] = await reconcile_schedule(client, schedule)
         is_overdue = pacing.schedules_in_turns and schedule.find_backup_after(started_at) < time.time()
-        if is_overdue and results.get(schedule.id) == "created":
+        outcome = results[schedule.id].outcome if schedule.id in results else None
+        if is_overdue and outcome is ScheduleOutcome.CREATED:
             await client.get_schedule_handle(schedule.id).trigger(rpc_timeout=ANSWER_TIMEOUT)
-        if not results.get(schedule.id, "").startswith("refused"):
+        if outcome is not ScheduleOutcome.REFUSED:
             done[schedule.id] = digest
 
     ordered = sorted(wanted.values(), key=lambda each: (each.id in listed_ids, each.find_backup_after(started_at)))
@@ -94,13 +118,12 @@ async def reconcile_schedules(
         done.pop(schedule_id, None)
         results[schedule_id] = await pause_orphaned(client, schedule_id)
     for schedule_id, result in sorted(results.items()):
-        (log.warning if result.startswith(("refused", "paused")) else log.info)(
-            "schedule", id=schedule_id, done=result
-        )
-    return results
+        is_warning = result.outcome in {ScheduleOutcome.REFUSED, ScheduleOutcome.PAUSED}
+        (log.warning if is_warning else log.info)("schedule", id=schedule_id, done=str(result))
+    return {schedule_id: str(result) for schedule_id, result in results.items()}
 
 
-async def reconcile_schedule(client: Client, wanted: WantedSchedule) -> str:
+async def reconcile_schedule(client: Client, wanted: WantedSchedule) -> ScheduleResult:
     """Create or change a schedule, or leave it as it is. A pause by a person remains."""
     try:
         description = await describe_schedule(client, wanted.id)
@@ -108,10 +131,10 @@ async def reconcile_schedule(client: Client, wanted: WantedSchedule) -> str:
             await client.create_schedule(
                 wanted.id, wanted.build_temporal_schedule(ScheduleState()), rpc_timeout=RPC_TIMEOUT
             )
-            return "created"
+            return ScheduleResult(ScheduleOutcome.CREATED)
         memo = await read_schedule_memo(description, "digest"), await read_schedule_memo(description, "owner")
         if memo == (wanted.digest, wanted.owner) and description.schedule.state.note != ORPHANED_NOTE:
-            return "kept"
+            return ScheduleResult(ScheduleOutcome.KEPT)
 
         def build_update(update_input: ScheduleUpdateInput) -> ScheduleUpdate:
             current = update_input.description
@@ -121,23 +144,24 @@ async def reconcile_schedule(client: Client, wanted: WantedSchedule) -> str:
 
         await client.get_schedule_handle(wanted.id).update(build_update, rpc_timeout=ANSWER_TIMEOUT)
     except ScheduleAlreadyRunningError:
-        return "created by another daemon"
+        return ScheduleResult(ScheduleOutcome.CREATED_ELSEWHERE)
     except RPCError as error:
         if error.status not in FINAL_CODES:
             raise
-        return f"refused: {error.message}"
-    return "changed"
+        return ScheduleResult(ScheduleOutcome.REFUSED, error.message)
+    return ScheduleResult(ScheduleOutcome.CHANGED)
 
 
 def keep_pause(state: ScheduleState) -> ScheduleState:
     """Keep a person's pause. Only a pause by the daemon ends when the inventory has the schedule again."""
+    # The server stores the note, also that of an earlier release, and nothing else says who has paused.
     return ScheduleState() if state.note == ORPHANED_NOTE else state
 
 
-async def pause_orphaned(client: Client, schedule_id: str) -> str:
+async def pause_orphaned(client: Client, schedule_id: str) -> ScheduleResult:
     """Pause a schedule that the inventory no longer has, and give the reason, unless it is already paused."""
     description = await describe_schedule(client, schedule_id)
     if description is None or description.schedule.state.paused:
-        return "left paused: not in the inventory"
+        return ScheduleResult(ScheduleOutcome.LEFT_PAUSED, "not in the inventory")
     await client.get_schedule_handle(schedule_id).pause(note=ORPHANED_NOTE, rpc_timeout=RPC_TIMEOUT)
-    return "paused: not in the inventory"
+    return ScheduleResult(ScheduleOutcome.PAUSED, "not in the inventory")
