@@ -59,8 +59,24 @@ class QuorateError(Exception):
         return str(self.advice)
 
 
+NOTHING_DONE = "nothing was done"
+
+
 class BadInput(QuorateError):
+    """`outcome` ends the message, and is no part of `problem`: a question that is asked again has no outcome yet."""
+
     exit_code, kind = 2, "bad-input"
+
+    def __init__(
+        self,
+        message: str,
+        *,
+        subject: str = "",
+        outcome: str = "",
+        next: Advice = NO_ADVICE,  # noqa: A002
+    ) -> None:
+        super().__init__(f"{message}; {outcome}" if outcome else message, subject=subject, next=next)
+        self.problem = message
 
 
 class Refusal(QuorateError):

@@ -13,7 +13,7 @@ import typer
 
 from activities.path_checks import is_regular_file
 from quorate.common.advice import Advice
-from quorate.common.errors import BadInput, QuorateError
+from quorate.common.errors import NOTHING_DONE, BadInput, QuorateError
 from quorate.etcd.published_release import ReleaseSource
 from worker.cli.common.context import CliContext, get_cli_context, is_given
 from worker.cli.common.options import ActorOption, EtcdChecksumOption, EtcdReleaseOption, OutputOption
@@ -379,7 +379,9 @@ def is_client_url(address: str) -> bool:
 def refuse_node_options(ctx: typer.Context) -> None:
     for each in ctx.command.params:
         if each.name in {*SSH_PARAMETERS, *NODE_PARAMETERS} and is_given(ctx, each.name or ""):
-            raise BadInput(f"{each.opts[0]} is for a cluster with SSH, so leave it out with a URL; nothing was done")
+            raise BadInput(
+                f"{each.opts[0]} is for a cluster with SSH, so leave it out with a URL", outcome=NOTHING_DONE
+            )
 
 
 def run_setup(cli: CliContext, set_up: Callable[[SetupDialog, str], tuple[InitOptions, InitResult]]) -> int:
@@ -446,7 +448,7 @@ def build_identity_reference(identity: str) -> str:
 
 def build_file_reference(path: Path) -> str:
     if not is_regular_file(path):
-        raise BadInput(f"{path} is not a file; nothing was done")
+        raise BadInput(f"{path} is not a file", outcome=NOTHING_DONE)
     return f"file:{path.resolve()}"
 
 

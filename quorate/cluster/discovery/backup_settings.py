@@ -8,7 +8,7 @@ from pydantic import ValidationError
 
 from quorate.cluster.discovery.credential_files import get_kubeconfig_path, has_tls
 from quorate.cluster.discovery.node_survey import NO_SUPERVISOR, VisitedNode, find_installation
-from quorate.common.errors import BadInput
+from quorate.common.errors import NOTHING_DONE, BadInput
 from quorate.inventory.backup_policy import UNENCRYPTED_BACKUP_CONSENT
 from quorate.inventory.stores import S3, Azure, Store, find_prefix_problem
 from quorate.inventory.writer import InventoryEntry, build_entry
@@ -158,7 +158,7 @@ def parse_s3_address(address: str, settings: Mapping[str, object]) -> Store:
     bucket, _, prefix = address[len(S3_SCHEME) :].partition("/")
     prefix = prefix.strip("/")
     if prefix and (problem := find_prefix_problem(prefix)):
-        raise BadInput(f"the store is not valid: its prefix {problem}; nothing was done")
+        raise BadInput(f"the store is not valid: its prefix {problem}", outcome=NOTHING_DONE)
     try:
         return Store(s3=S3.model_validate({"bucket": bucket, "prefix": prefix or "quorate", **settings}))
     except ValidationError as error:
@@ -188,7 +188,7 @@ def explain_invalid_store(error: ValidationError, rules: Mapping[str, str]) -> B
     first = error.errors()[0]
     name, message = str(first["loc"][0]) if first["loc"] else "", first["msg"].removeprefix("Value error, ")
     problem = rules.get(name) or (f"{name}: {message}" if name else message)
-    return BadInput(f"the store is not valid: {problem}; nothing was done")
+    return BadInput(f"the store is not valid: {problem}", outcome=NOTHING_DONE)
 
 
 def parse_directory_address(address: str) -> str:
@@ -197,7 +197,8 @@ def parse_directory_address(address: str) -> str:
     if not path or re.match(r"[A-Za-z][A-Za-z0-9+.@-]*:|s3//", path):
         raise BadInput(
             f"the store must be {ADDRESS_FORMS} or the path of a directory; for an S3 server other than AWS, add "
-            "--s3-endpoint URL; nothing was done"
+            "--s3-endpoint URL",
+            outcome=NOTHING_DONE,
         )
     return path
 

@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 from pydantic import BaseModel
 
-from quorate.common.errors import BadInput
+from quorate.common.errors import NOTHING_DONE, BadInput
 from quorate.common.input_files import decode_file_text, encode_file_text
 from quorate.common.yaml_reader import YamlError, list_entries, read_yaml
 from quorate.inventory.assembly import ReadIncluded, read_main_file
@@ -132,10 +132,11 @@ def find_section_end(text: str, name: str, section: str) -> SectionEnd:
     if node.flow_style:
         raise BadInput(
             f"{place}: `{section}` is written between braces, and init can add only to indented lines; write each "
-            "entry on lines of its own; nothing was done"
+            "entry on lines of its own",
+            outcome=NOTHING_DONE,
         )
     if not isinstance(node, yaml.MappingNode) or node.start_mark.line < key.start_mark.line:
-        raise BadInput(f"{place}: `{section}` is an alias; write its entries in this place; nothing was done")
+        raise BadInput(f"{place}: `{section}` is an alias; write its entries in this place", outcome=NOTHING_DONE)
     lines = LINE.findall(text)
     first = next(each for each in lines[key.start_mark.line + 1 :] if each.strip() and each.lstrip()[0] != "#")
     indent = len(first) - len(first.lstrip(" "))

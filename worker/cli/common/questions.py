@@ -90,7 +90,7 @@ class TerminalDialog:
             try:
                 return parse(ask_line(question))
             except BadInput as error:
-                print_warning(str(error).removesuffix("; nothing was done"))
+                print_warning(error.problem)
         return parse(ask_line(question))
 
 

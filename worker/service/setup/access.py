@@ -11,6 +11,7 @@ from threading import Lock
 from activities.adapters.ssh.known_hosts_files import read_known_hosts
 from activities.cluster.queries import PARALLEL, try_asking
 from quorate.common.errors import (
+    NOTHING_DONE,
     BadInput,
     Denied,
     HostKeyChanged,
@@ -63,7 +64,7 @@ class HostKeyPins:
         try:
             pinned = find_pinned_keys(read_known_hosts(self.file), node.known_host_name)
         except OSError as error:
-            raise BadInput(f"{self.file} cannot be read as known_hosts: {error}; nothing was done") from error
+            raise BadInput(f"{self.file} cannot be read as known_hosts: {error}", outcome=NOTHING_DONE) from error
         return bool(pinned.keys or pinned.authorities)
 
     def scan_keys(self, node: Node, user_files: tuple[str, ...]) -> ShownKeys | None:

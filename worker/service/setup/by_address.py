@@ -9,7 +9,7 @@ from activities.adapters.stores.kinds import create_store
 from activities.path_checks import is_regular_file
 from quorate.cluster.discovery.addressed_cluster import draft_addressed_inventory
 from quorate.cluster.discovery.node_survey import CLIENT_PORT, NOT_ASKED, VisitedNode
-from quorate.common.errors import BadInput
+from quorate.common.errors import NOTHING_DONE, BadInput
 from quorate.etcd.members import EtcdTarget
 from quorate.inventory.machines import bracket_ipv6
 from worker.runtime.partial_wiring import InitWiring, build_address_discovery
@@ -41,11 +41,11 @@ def read_certificate_files(options: Mapping[str, Path | None], environment: Mapp
         if path := options[option] or environment.get(variable):
             if not is_regular_file(Path(path)):
                 raise BadInput(
-                    f"{path} ({f'--{option}' if options[option] else variable}) is not a file; nothing was done"
+                    f"{path} ({f'--{option}' if options[option] else variable}) is not a file", outcome=NOTHING_DONE
                 )
             files[option] = f"file:{Path(path).resolve()}"
     if ("cert" in files) != ("key" in files):
-        raise BadInput("--cert and --key belong together, as ETCDCTL_CERT and ETCDCTL_KEY do; nothing was done")
+        raise BadInput("--cert and --key belong together, as ETCDCTL_CERT and ETCDCTL_KEY do", outcome=NOTHING_DONE)
     return files
 
 
@@ -60,7 +60,8 @@ def parse_client_url(text: str) -> str:
         pass
     raise BadInput(
         "expected each URL of etcd as http://HOST:PORT or https://HOST:PORT, without a path. For a login, set "
-        f"ETCDCTL_USER and {PASSWORD_VARIABLE}; nothing was done"
+        f"ETCDCTL_USER and {PASSWORD_VARIABLE}",
+        outcome=NOTHING_DONE,
     )
 
 

@@ -31,7 +31,7 @@ from quorate.cluster.discovery.earlier_backups import explain_lost_data, has_sto
 from quorate.cluster.discovery.inventory_addition import InventoryContent, add_cluster, follow_rules, keep_discovered
 from quorate.cluster.discovery.inventory_draft import DraftInput, InventoryDraft, draft_inventory
 from quorate.cluster.discovery.node_survey import VisitedNode, find_supervisor
-from quorate.common.errors import BadInput, Denied, QuorateError, Refusal
+from quorate.common.errors import NOTHING_DONE, BadInput, Denied, QuorateError, Refusal
 from quorate.common.input_files import decode_file_text
 from quorate.common.yaml_reader import read_yaml
 from quorate.etcd.members import EtcdTarget
@@ -120,14 +120,15 @@ def check_new_files(inventory_path: Path | None, fetch_pki: Path | None) -> None
     """Check the paths before any question is asked. An existing file is never overwritten."""
     if inventory_path and path_exists(inventory_path):
         raise BadInput(
-            f"{inventory_path} already exists, and init does not overwrite files; nothing was done",
+            f"{inventory_path} already exists, and init does not overwrite files",
+            outcome=NOTHING_DONE,
             next=advise_repeat("--add", comment="to add a cluster to that inventory"),
         )
     for path in (fetch_pki / name for name in (*TLS_FILES, KUBECONFIG_FILE)) if fetch_pki else ():
         if path_exists(path):
-            raise BadInput(f"{path} already exists, and init does not overwrite files; nothing was done")
+            raise BadInput(f"{path} already exists, and init does not overwrite files", outcome=NOTHING_DONE)
     if inventory_path and not is_directory(inventory_path.parent):
-        raise BadInput(f"{inventory_path.parent} is not a directory; nothing was done")
+        raise BadInput(f"{inventory_path.parent} is not a directory", outcome=NOTHING_DONE)
 
 
 def create_inventory(

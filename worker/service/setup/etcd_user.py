@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from quorate.common.errors import BadInput
+from quorate.common.errors import NOTHING_DONE, BadInput
 from quorate.etcd.members import EtcdTarget
 from worker.service.setup.files import SecretFiles
 
@@ -39,5 +39,5 @@ def read_etcd_user(environment: Mapping[str, str]) -> EtcdUser:
     name, _, password = environment.get("ETCDCTL_USER", "").partition(":")
     password = environment.get(PASSWORD_VARIABLE) or password
     if name and not password:
-        raise BadInput(f"ETCDCTL_USER has no password: set {PASSWORD_VARIABLE} too; nothing was done")
+        raise BadInput(f"ETCDCTL_USER has no password: set {PASSWORD_VARIABLE} too", outcome=NOTHING_DONE)
     return EtcdUser(name, password)

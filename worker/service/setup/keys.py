@@ -13,7 +13,7 @@ from quorate.backup.catalogue import Manifest
 from quorate.backup.recovery_kit import explain_left_out_keys, get_token_path, has_ca_keys, needs_ca_keys
 from quorate.cluster.discovery.backup_settings import has_ca_key_choice, has_server_token
 from quorate.cluster.discovery.node_survey import VisitedNode
-from quorate.common.errors import BadInput, Denied
+from quorate.common.errors import NOTHING_DONE, BadInput, Denied
 from quorate.common.ssh_signatures import format_fingerprint
 from quorate.inventory.models import Cluster
 from worker.inventory_file import Settings
@@ -84,7 +84,7 @@ def read_age_key(path: Path, used_recipients: Collection[str]) -> AgeKey:
     try:
         content = secrets.resolve(reference)
     except Denied as error:
-        raise BadInput(f"the key cannot be read: {error}; nothing was done") from error
+        raise BadInput(f"the key cannot be read: {error}", outcome=NOTHING_DONE) from error
     cipher = PyrageCipher(secrets)
 
     def is_decrypted(recipient: str) -> bool:
@@ -159,7 +159,7 @@ def choose_ca_keys(
 
 def parse_default_yes(answer: str) -> bool:
     if answer.lower() not in {"", "y", "yes", "n", "no"}:
-        raise BadInput("expected y or n; nothing was done")
+        raise BadInput("expected y or n", outcome=NOTHING_DONE)
     return not answer.lower().startswith("n")
 
 

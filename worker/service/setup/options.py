@@ -9,7 +9,7 @@ from activities.path_checks import is_directory
 from activities.user_files import read_user_file
 from quorate.cluster.discovery.credential_files import DraftValue
 from quorate.cluster.discovery.inventory_addition import check_extensible
-from quorate.common.errors import BadInput, QuorateError
+from quorate.common.errors import NOTHING_DONE, BadInput, QuorateError
 from quorate.etcd.published_release import ReleaseSource
 from quorate.inventory.models import Inventory
 from worker.inventory_file import find_inventory_path, parse_edited_inventory
@@ -116,7 +116,7 @@ def choose_local_store(flags: InitFlags, folder: Path, dialog: SetupDialog) -> C
     """Choose the directory beside the inventory. None if that depends on whether the cluster is broken."""
     has_earlier_keys = bool(flags.age_keys or flags.trust)
     if has_earlier_keys and not is_directory(folder / LOCAL_DIRECTORY):
-        raise BadInput("--age-key and --trust need --store; nothing was done")
+        raise BadInput("--age-key and --trust need --store", outcome=NOTHING_DONE)
     return build_local_store(folder) if dialog.may_ask or flags.release or has_earlier_keys else None
 
 
@@ -126,14 +126,15 @@ def check_lost_site_flags(flags: InitFlags) -> None:
     if flags.lost_cluster and (flags.etcd or flags.fetch_pki or flags.ca_keys is not None):
         raise BadInput(
             "--from takes the settings from the backup, so it cannot be combined with --etcd, --fetch-pki, --ca-keys "
-            "or --no-ca-keys; nothing was done"
+            "or --no-ca-keys",
+            outcome=NOTHING_DONE,
         )
 
 
 def check_lost_cluster(store: ChosenStore | None, *, old: str, new: str) -> None:
     """Raise BadInput unless the store has backups under the old name, and none under the new one."""
     if store is None:
-        raise BadInput("--from needs --store; nothing was done", next=advise_repeat("--store", "ADDRESS"))
+        raise BadInput("--from needs --store", outcome=NOTHING_DONE, next=advise_repeat("--store", "ADDRESS"))
     try:
         stored_names = store.list_cluster_names()
     except QuorateError as error:
@@ -141,11 +142,13 @@ def check_lost_cluster(store: ChosenStore | None, *, old: str, new: str) -> None
     if old not in stored_names:
         raise BadInput(
             f"{store.settings.url} has no backup of a cluster {old}; it has backups of: "
-            f"{', '.join(stored_names) or 'no cluster'}; nothing was done"
+            f"{', '.join(stored_names) or 'no cluster'}",
+            outcome=NOTHING_DONE,
         )
     if new in stored_names:
         raise BadInput(
-            f"the new machines need a name of their own, but the store has backups of {new}; nothing was done",
+            f"the new machines need a name of their own, but the store has backups of {new}",
+            outcome=NOTHING_DONE,
             next=advise_repeat("--cluster", "NAME"),
         )
 
@@ -159,7 +162,9 @@ def require_usable_backup(plan: ProtectionPlan) -> None:
         )
     if not is_decryptable(plan.newest, plan.keys):
         raise BadInput(
-            f"a new key does not decrypt {plan.newest.id}; nothing was done", next=advise_repeat("--age-key", "FILE")
+            f"a new key does not decrypt {plan.newest.id}",
+            outcome=NOTHING_DONE,
+            next=advise_repeat("--age-key", "FILE"),
         )
 
 
@@ -187,6 +192,6 @@ def choose_state_dir(flags: InitFlags, inventory_path: Path, inventory: Inventor
         return (flags.state_dir or inventory_path.parent / "state").resolve()
     if flags.state_dir and flags.state_dir.resolve() != Path(inventory.state_dir).resolve():
         raise BadInput(
-            f"--state-dir differs from {inventory.state_dir}, which {inventory_path} names; nothing was done"
+            f"--state-dir differs from {inventory.state_dir}, which {inventory_path} names", outcome=NOTHING_DONE
         )
     return Path(inventory.state_dir)

@@ -13,7 +13,7 @@ from quorate.backup.catalogue import BackupIndex, Manifest, find_newest_backup
 from quorate.backup.signatures import UntrustedBackup, list_untrusted_backups
 from quorate.backup.signers import describe_unlisted_signer
 from quorate.cluster.discovery.earlier_backups import Signer, list_signers
-from quorate.common.errors import BadInput, QuorateError
+from quorate.common.errors import NOTHING_DONE, BadInput, QuorateError
 from quorate.common.ssh_signatures import format_fingerprint
 from quorate.inventory.fields import ResourceName
 from worker.runtime.wiring import build_signatures
@@ -137,7 +137,7 @@ class ProtectionQuestions:
         def read_keys(words: tuple[str, ...]) -> tuple[AgeKey, ...]:
             if NEW_KEY in words and path_exists(default_path):
                 raise BadInput(
-                    f"{default_path} exists, and init does not overwrite a key: move it away; nothing was done"
+                    f"{default_path} exists, and init does not overwrite a key: move it away", outcome=NOTHING_DONE
                 )
             keys = tuple(
                 make_age_key(default_path) if each == NEW_KEY else read_age_key(expand_path(each), used_recipients)
@@ -221,18 +221,21 @@ def check_cluster_name(name: str, taken_names: Collection[str]) -> str:
     except ValidationError:
         raise BadInput(
             f"{name!r} is not a valid name for a cluster: use up to 63 lower-case letters, digits, dots and hyphens, "
-            "with a letter or a digit at both ends; nothing was done"
+            "with a letter or a digit at both ends",
+            outcome=NOTHING_DONE,
         ) from None
     if name in taken_names:
         raise BadInput(
-            f"the inventory has a cluster {name} already; nothing was done", next=advise_repeat("--cluster", "NAME")
+            f"the inventory has a cluster {name} already",
+            outcome=NOTHING_DONE,
+            next=advise_repeat("--cluster", "NAME"),
         )
     return name
 
 
 def check_trust_flags(flag_values: tuple[str, ...], signers: tuple[Signer, ...], cluster: str) -> None:
     if TRUST_NOBODY in flag_values and len(set(flag_values)) > 1:
-        raise BadInput("--trust none cannot be combined with another --trust; nothing was done")
+        raise BadInput("--trust none cannot be combined with another --trust", outcome=NOTHING_DONE)
     if unknown := sorted(set(flag_values) - {TRUST_NOBODY, *(each.name for each in signers)}):
         signer_list = "".join(f"\n  {each}" for each in signers) or " none"
         raise BadInput(
@@ -261,7 +264,8 @@ def check_decryptable(backup: Manifest, keys: tuple[AgeKey, ...]) -> None:
     if not any(key.is_new for key in keys) and not is_decryptable(backup, keys):
         raise BadInput(
             f"{', '.join(str(key.path) for key in keys)} does not decrypt {backup.id}, which is encrypted for "
-            f"{', '.join(backup.recipients)}; nothing was done",
+            f"{', '.join(backup.recipients)}",
+            outcome=NOTHING_DONE,
             next=advise_repeat("--age-key", "FILE", comment="with the right key; if it is lost: --age-key new"),
         )
 

@@ -22,7 +22,7 @@ from quorate.cluster.discovery.backup_settings import (
     parse_s3_address,
 )
 from quorate.cluster.discovery.earlier_backups import list_cluster_names
-from quorate.common.errors import BadInput, QuorateError
+from quorate.common.errors import NOTHING_DONE, BadInput, QuorateError
 from quorate.common.times import format_utc_minute
 from quorate.continuous.segment import LOG_FOLDER, format_log_prefix, parse_segment_key
 from quorate.engine.operation_records import load_lineages
@@ -47,7 +47,8 @@ def read_azure_secret(environment: Mapping[str, str]) -> dict[str, str]:
             return {name: secret}
     raise BadInput(
         f"a store in Azure needs a credential: set {' or '.join(SECRET_VARIABLES.values())}, or ask for the "
-        "identity of this machine; nothing was done",
+        "identity of this machine",
+        outcome=NOTHING_DONE,
         next=advise_repeat("--azure-identity", "system", comment="only on a machine in Azure"),
     )
 
@@ -102,11 +103,11 @@ class StoreFlags:
     def check_address(self) -> None:
         """Refuse flags that belong to another kind of store."""
         if (self.endpoint or self.region) and not is_s3_address(self.address):
-            raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX; nothing was done")
+            raise BadInput("--s3-endpoint and --s3-region need --store s3://BUCKET/PREFIX", outcome=NOTHING_DONE)
         if (self.azure_endpoint or self.azure_identity) and not is_azure_address(self.address):
             raise BadInput(
-                "--azure-endpoint and --azure-identity need --store azure://ACCOUNT/CONTAINER/PREFIX; "
-                "nothing was done"
+                "--azure-endpoint and --azure-identity need --store azure://ACCOUNT/CONTAINER/PREFIX",
+                outcome=NOTHING_DONE,
             )
 
 
@@ -186,7 +187,8 @@ def choose_store(flags: StoreFlags, stores: Mapping[str, Store], dialog: SetupDi
         return ask_for_store(flags, stores, dialog)
     if stores:
         raise BadInput(
-            f"name the store with --store; the inventory has: {', '.join(stores)}; nothing was done",
+            f"name the store with --store; the inventory has: {', '.join(stores)}",
+            outcome=NOTHING_DONE,
             next=advise_repeat("--store", next(iter(stores)), comment="or another one"),
         )
     flags.check_address()
@@ -222,7 +224,9 @@ def build_store(flags: StoreFlags, stores: Mapping[str, Store]) -> ChosenStore:
     if flags.address in stores:
         return ChosenStore(flags.address, stores[flags.address], is_new=False)
     if stores and not set(flags.address) & set("/:"):
-        raise BadInput(f"the inventory has no store {flags.address!r}; it has: {', '.join(stores)}; nothing was done")
+        raise BadInput(
+            f"the inventory has no store {flags.address!r}; it has: {', '.join(stores)}", outcome=NOTHING_DONE
+        )
     if is_azure_address(flags.address):
         return build_azure_store(flags, stores)
     if is_s3_address(flags.address):
