@@ -96,7 +96,7 @@ def choose_shown_runs(newest_first: Sequence[RunOutcome]) -> list[RunOutcome]:
 
 def find_advised_way(finding: Finding) -> RecoveryOption | None:
     """Find the way that the finding advises; None if something else has to be done first."""
-    return next((way for way in finding.ways if way.advice.format_command() == finding.advice.format_command()), None)
+    return next((way for way in finding.ways if way.advice.words == finding.advice.words), None)
 
 
 def list_further_advice(finding: Finding) -> list[Advice]:
