@@ -34,7 +34,7 @@ def add_image_problems(
 
     answers = ask_all([member for member, image in images.items() if image], try_image)
     marked = {
-        member: replace(seen.reachable[member], image_problem=answer.reason.removeprefix(f"{member}: "))
+        member: replace(seen.reachable[member], image_problem=answer.describe_problem())
         for member, answer in answers.items()
         if isinstance(answer, NoAnswer) and answer.kind == CommandFailed.kind
     }

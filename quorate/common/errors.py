@@ -248,11 +248,12 @@ class CommandFailed(Failed):
         self,
         message: str,
         *,
+        subject: str = "",
         exit_status: int | None = None,
         output: str = "",
         next: Advice = NO_ADVICE,  # noqa: A002
     ) -> None:
-        super().__init__(message, next=next)
+        super().__init__(message, subject=subject, next=next)
         self.exit_status, self.output = exit_status, output
 
 

@@ -89,7 +89,7 @@ class FakeHosts:
         elif command.argv[1:] == ("--version",) and command.argv[0] in there.tools:
             yield f"etcd Version: {there.tools[command.argv[0]]}\n".encode()
         elif command.argv[0] == "unshare" and there.breaks and there.breaks in str(command):
-            raise CommandFailed(f"{node.name}: a script exited 1: ctr: failed to mount")
+            raise CommandFailed("a script exited 1: ctr: failed to mount", subject=node.name)
         elif answer := bundled(there, command):
             yield from answer
         elif "/released" in str(command):
@@ -99,7 +99,7 @@ class FakeHosts:
         elif found:
             yield found[-1].encode("latin-1")
         else:
-            raise CommandFailed(f"{node.name}: `{command}` exited 1: no such file")
+            raise CommandFailed(f"`{command}` exited 1: no such file", subject=node.name)
 
     def tried(self, node: Node, words: tuple[str, ...], program: Iterable[bytes]) -> str:
         """An in-memory program is what it says to `version`."""

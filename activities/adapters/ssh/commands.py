@@ -76,8 +76,9 @@ class SshHosts(SshConnections):
 
     def read(self, node: Node, command: Command) -> Iterator[bytes]:
         """Yield a command's standard output on the bulk connection. Its standard error is for the error message."""
-        what = f"{node.name}: the output of {describe_command(command)}"
-        limit = partial(limit_chunks, limit_bytes=command.output_bytes_max, what=what, error=CommandFailed)
+        what = f"the output of {describe_command(command)}"
+        build_error = partial(CommandFailed, subject=node.name)
+        limit = partial(limit_chunks, limit_bytes=command.output_bytes_max, what=what, error=build_error)
         if command.prints_much and self.links.get_link(node.host).is_slower_than_gzip:
             argv = ("sh", "-c", COMPRESS_OUTPUT, "compress", *command.argv)
             packing = replace(command, argv=argv, prints_much=False, limit_bytes=command.output_bytes_max)
@@ -96,7 +97,7 @@ class SshHosts(SshConnections):
                 silence_s = max(self.get_answer_timeout_s(node), command.silence_s)
                 channel.settimeout(self.links.get_link(node.host).extend_wait(silence_s, SURVEY_ROUND_TRIPS))
                 start_command(channel, quote(add_sudo(node, line, watches_log=is_guarded)))
-                output = read_output(channel, marks, f"{node.name}: {describe_command(command)}")
+                output = read_output(channel, marks, node, describe_command(command))
                 chunks = track_transfer(f"read from {node.name}", limit(output))
                 yield from marks.filter(chunks, lambda: channel.sendall(b"\n") if awaits_receipt else None)
             except TimeoutError as error:
@@ -336,7 +337,7 @@ def feed_and_read(
     return channel.exit_status, (output + errors).decode(errors="replace")
 
 
-def read_output(channel: paramiko.Channel, marks: OutputMarkers, command: str) -> Iterator[bytes]:
+def read_output(channel: paramiko.Channel, marks: OutputMarkers, node: Node, command: str) -> Iterator[bytes]:
     """Yield a command's standard output. CommandFailed quotes standard error if the exit code is not 0."""
     while data := channel.recv(CHUNK_BYTES):
         yield data
@@ -345,7 +346,7 @@ def read_output(channel: paramiko.Channel, marks: OutputMarkers, command: str) -
             raise Unreachable("the connection broke before the command ended")
         errors = channel.recv_stderr(TAIL_BYTES).decode(errors="replace")
         status, tail = channel.exit_status, get_output_tail(marks.find(errors) or errors)
-        raise CommandFailed(f"{command} exited {status}: {tail}", exit_status=status, output=tail)
+        raise CommandFailed(f"{command} exited {status}: {tail}", subject=node.name, exit_status=status, output=tail)
 
 
 def send_input(channel: paramiko.Channel, chunks: Iterable[bytes], tick: Heartbeat, waiting: WaitCheck) -> bool:

@@ -29,7 +29,7 @@ class LocalNodes:
     def read(self, node: Node, command: Command) -> Iterator[bytes]:
         done = subprocess.run(command.argv, capture_output=True, check=False)
         if done.returncode:
-            raise CommandFailed(f"{node.name}: `{command}` exited {done.returncode}: {done.stderr.decode()}")
+            raise CommandFailed(f"`{command}` exited {done.returncode}: {done.stderr.decode()}", subject=node.name)
         yield done.stdout
 
     def tried(self, node: Node, words: tuple[str, ...], program: Iterable[bytes]) -> str:
