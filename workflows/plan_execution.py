@@ -352,6 +352,7 @@ class PlanExecution:
         return choice
 
     def describe_undo_cause(self) -> str:
+        # Histories store a failure as one message, in which the output of a command follows the first line.
         cause = self.cancellation or (self.error.message.partition("\n")[0] if self.error else "")
         return f"the undo began after this: {cause}" if cause else ""
 
@@ -518,6 +519,7 @@ def build_operation_error(place: str, error: FailureError) -> OperationError:
         cause = cause.__cause__
     if isinstance(cause, ApplicationError):
         details = [*cause.details, 10, ""]
+        # Histories store only the message, the exit code and the advice. No field says whether it names the place.
         message = cause.message if cause.message.startswith(place) else f"{place}: {cause.message}"
         return OperationError(cause.type or "internal", message, str(details[1] or ""), int(details[0]))
     if is_cancelled_exception(error):

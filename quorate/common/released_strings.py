@@ -160,6 +160,14 @@ def reword_step_title(title: str) -> str:
     return title
 
 
+def is_place_in_title(place: str, title: str) -> bool:
+    """Tell whether a printed title names the member or the sandbox on which its step runs.
+
+    The progress of an operation has only the stored titles. A step's key does not show what its title names.
+    """
+    return title.endswith(f": {place}") or (place == "sandbox" and place in title.split())
+
+
 RETIRED_GATE_IDS = ("no-crictl",)  # they refuse nothing, but `--override-gate` still accepts them
 RELEASED_POD_STOP = "crictl stop "  # in the receipts of 0.5.0 and earlier, the command that stopped a static pod
 

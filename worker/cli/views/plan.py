@@ -200,6 +200,7 @@ def format_steps(plan: Plan) -> str:
     rows = [
         [
             f"{number:>2}",
+            # A plan stores the title with the member in it, and its digest covers that.
             reword_step_title(step.title).removesuffix(f": {step.member}"),
             " ".join(list_step_hosts(plan, step.key)),
             f"about {format_estimate(plan.get_expected_s(step))}",

@@ -170,6 +170,7 @@ class ClusterObservations:
         if summary is None:
             return self
         findings = tuple(each for each in summary.findings if each.id in summary.survey_finding_ids)
+        # The summary may come from the fleet file, which stores the reasons only as sentences.
         was_unknown = any(each.startswith(NODES) for each in summary.unknown_reasons)
         if was_unknown or any(each.level == "FAIL" for each in findings):
             return replace(self, outdated_at=self.watched_since)

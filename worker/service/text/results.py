@@ -176,6 +176,7 @@ def describe_previous_id(result: OperationResult) -> str:
 
 
 def split_comparison_gap(gap: str) -> tuple[str, str]:
+    # Records and histories store a gap only as `WHEN: REASON`, also those of earlier releases.
     when, _, reason = gap.partition(": ")
     return when, reason
 

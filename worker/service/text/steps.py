@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from quorate.common.control_characters import show_on_one_line
 from quorate.common.quantities import format_seconds, format_size
-from quorate.common.released_strings import reword_step_title
+from quorate.common.released_strings import is_place_in_title, reword_step_title
 from quorate.runbooks.row import Phase
 from quorate.runbooks.table import find_runbook
 from worker.service.operations.open_operation import SlowStep, parse_transfer
@@ -109,8 +109,7 @@ def get_step_title(progress: OperationProgress, key: str) -> str:
 def name_step_and_hosts(progress: OperationProgress, key: str, hosts: Sequence[str]) -> str:
     """Return a step's title with its hosts, unless it names them already or the step runs on no single host."""
     title, host_list = get_step_title(progress, key), ", ".join(hosts)
-    is_named = title.endswith(f": {host_list}") or (host_list == "sandbox" and host_list in title.split())
-    return title if is_named or host_list == "cluster" else f"{title} ({host_list})"
+    return title if is_place_in_title(host_list, title) or host_list == "cluster" else f"{title} ({host_list})"
 
 
 def describe_slow_step(progress: OperationProgress, slow: SlowStep) -> str:
