@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
+from quorate.common.advice import decode_advice
 from quorate.common.errors import Detached
 from tests.support.cli.in_process_cli import Capture, InProcessCli
 from worker.__main__ import run_command_line
-from worker.cli.common.context import CliContext
+from worker.cli.common.context import CliContext, keep_store
 from worker.cli.common.questions import ask_for_name
 
 pytestmark = pytest.mark.slow
@@ -130,3 +131,19 @@ def test_ctrl_c_at_confirmation_states_that_nothing_was_started(
     with pytest.raises(Detached, match="^nothing was started$"):
         ask_for_name(CliContext(), "Replace a member of", "demo")
     assert "Replace a member of demo? Type its name to confirm" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "added"),
+    [
+        ("quorate restore demo", " --store far"),
+        ("quorate plan restore demo", " --store far"),
+        ("quorate changes demo", " --store far"),
+        ("quorate restore demo --store near", ""),
+        ("quorate restore", ""),
+        ("quorate plan thaw demo", ""),
+        ("etcdutl restore demo", ""),
+    ],
+)
+def test_advice_that_reads_a_store_keeps_the_typed_store(line: str, added: str) -> None:
+    assert str(keep_store(decode_advice(line), "far")) == line + added
