@@ -26,7 +26,7 @@ WRITING_CALL = re.compile(
 # These write by themselves, because a power cut may take what they write.
 OTHER_WRITERS = {
     "activities/adapters/local/sqlite_store_cache.py": "a cache",
-    "activities/backup/backup_verification.py": "a cache",
+    "activities/backup/log_proof.py": "a cache",
     "activities/drill/site_proof.py": "a temporary file",
     "activities/links.py": "a cache",
     "activities/undelete/handover.py": "a temporary file",

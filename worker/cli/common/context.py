@@ -13,6 +13,7 @@ lazy from typer.core import TyperArgument, TyperOption
 
 from quorate.common.advice import NO_ADVICE, PROGRAM, Advice
 from quorate.common.errors import QuorateError, Refusal
+from quorate.runbooks.table import RUNBOOKS
 from worker.cli.common.options import MOMENT_PARAMETERS, find_offered_revision
 from worker.cli.common.output import OutputForm, get_colours, print_json, print_text, print_warning
 from worker.cli.views.terminal import ViewStyle, get_columns
@@ -30,7 +31,11 @@ if TYPE_CHECKING:
     from worker.inventory_file import Settings
 
 
-STORE_READERS = (("restore",), ("plan", "restore"), ("undelete",), ("revert",), ("changes",))
+STORE_READERS = (
+    *((each.name,) for each in RUNBOOKS if "--store" in (each.console_flags or ())),
+    ("plan", "restore"),
+    ("changes",),
+)
 
 
 @dataclass(slots=True)
