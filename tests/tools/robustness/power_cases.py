@@ -1,4 +1,8 @@
-"""A seed decides whose power is cut in which operation. Each block of 24 seeds has every pair once."""
+"""A seed decides whose power is cut in which operation. Each block of 24 seeds has every pair once.
+
+A node has one disk for etcd's data and one for its system, so that the syncs of etcd do not save the files of
+Quorate. Quorate's machine has a disk with the inventory, the keys, the state directory and Temporal's database.
+"""
 
 import random
 from itertools import product

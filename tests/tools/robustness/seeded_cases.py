@@ -1,4 +1,7 @@
-"""A seed decides everything about a run, so that the seed alone repeats it."""
+"""A seed decides everything about a run, so that the seed alone repeats it.
+
+In a restore from a survivor, the 2 and 3 in a step's name stand for the members in the order of their joins.
+"""
 
 import random
 import re

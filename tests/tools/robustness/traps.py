@@ -1,4 +1,8 @@
-"""One command of a restore is stopped on its node until a fault has struck: commands and renames are counted."""
+"""One command of a restore is stopped on its node until a fault has struck: commands and renames are counted.
+
+With `call` the command never runs, with `late-call` it runs after the connection is gone, and with `called` its
+answer is lost.
+"""
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
