@@ -23,7 +23,7 @@ from quorate.common.times import convert_to_utc, format_iso_time, format_time_of
 from quorate.report.html_environment import build_environment
 from quorate.report.time_format import format_elapsed
 from worker.service.diagnosis.cluster_summary import ClusterSummary
-from worker.service.pages import PageIndex, get_page_name, make_anchor
+from worker.service.pages import COMMENT, PageIndex, get_page_name, make_anchor
 
 # A sign and a word always say what a colour says.
 SIGN_BY_TONE = {"good": "✓", "warn": "!", "bad": "✕", "ask": "?", "run": "▸", "note": "i", "soft": "?"}
@@ -124,7 +124,7 @@ def render_runbook(index: PageIndex, name: str) -> RunbookHtml:
     """Render the text that `quorate page NAME` prints. BadInput lists similar names."""
     tokens, sources = list[Token](), list[str]()
     for page, text in index.find_parts(name):
-        part = MARKDOWN.parse(text)
+        part = MARKDOWN.parse(COMMENT.sub("", text))
         for token in part:
             resolve_links(token.children or (), index, page)
         tokens += part

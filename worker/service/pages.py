@@ -31,6 +31,7 @@ SECTION_TITLES = {
     "checks": "Checks of `quorate doctor`",
 }
 SECTION = re.compile(r"^## `([^`\n]+)`\n.*?(?=^## |\Z)", re.MULTILINE | re.DOTALL)
+COMMENT = re.compile(r"^<!--.*-->\n\n?", re.MULTILINE)  # it marks generated text, and no reader sees it
 
 
 class PagePart(NamedTuple):

@@ -30,6 +30,7 @@ def test_every_link_of_every_page_and_section_leads_to_its_heading():
     bodies = {name: render_runbook(index, name).body for name in (*index.pages, *index.list_ids())}
     links = {each for body in bodies.values() for each in re.findall(r'href="/runbooks/([^"#]*)#?([^"]*)"', body)}
     assert len(links) > 100
+    assert [name for name, body in bodies.items() if "<p>&lt;!--" in body] == []
     assert [(page, anchor) for page, anchor in links if anchor and f'id="{anchor}"' not in bodies[page]] == []
     assert [
         name for name, body in bodies.items() if re.search(r' \((?!docs/)[\w/-]+\.md\)|href="[^/]| id="main"', body)

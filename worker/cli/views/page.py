@@ -6,11 +6,10 @@ from textwrap import fill
 
 from quorate.common.advice import advise
 from worker.cli.views.terminal import wrap_beside
-from worker.service.pages import HEADING, PageIndex, PagePart, make_anchor
+from worker.service.pages import COMMENT, HEADING, PageIndex, PagePart, make_anchor
 
 LIST_COLUMNS = 80
 CODE_BLOCK = re.compile(r"(^ *```.*?^ *```$)", re.MULTILINE | re.DOTALL)
-COMMENT = re.compile(r"^<!--.*-->\n", re.MULTILINE)
 CODE_OR_LINK = re.compile(r"`[^`\n]*`|\[(?P<text>(?:`[^`\n]*`|[^\[\]`])+)\]\((?P<address>[^)\s]+)\)")
 LINE_START = re.compile(r" *(?:[-|>] |\d+\. )?")
 
