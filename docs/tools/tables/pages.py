@@ -12,6 +12,7 @@ from docs.tools.tables import (
     json_fields,
     metrics,
     scenarios,
+    steps,
     store_costs,
 )
 from docs.tools.tables.markdown import replace_blocks
@@ -26,6 +27,7 @@ TABLES_BY_PAGE = {
     input_limits.PAGE: input_limits.build_limit_tables,
     scenarios.PAGE: scenarios.build_scenario_tables,
     store_costs.PAGE: store_costs.build_cost_tables,
+    **steps.TABLES_BY_PAGE,
     **figures.TABLES_BY_PAGE,
 }
 

@@ -1,7 +1,7 @@
 """The pages in runbooks/ say what the code does, or one of these fails.
 
 - `NAME.md` says when to use a runbook, then "With Quorate", "By hand" and "When it stops".
-- The page `steps/NAME` has a heading for each step of the plan, and the commands that Quorate runs.
+- The page `steps/NAME` lists the steps. A step has a section if a person needs more, such as its commands.
 - `gates/*.md` and `findings/*.md` have one section for each gate and finding, headed by its id in backticks.
 """
 
@@ -96,7 +96,8 @@ class TestPage:
 
     def test_headings_of_steps_are_the_printed_titles(self, name: str) -> None:
         headings = re.findall(r"^## (\d+)\. (.+)$", read_page(f"steps/{name}"), re.MULTILINE)
-        assert headings == [(str(number), get_step_title(step)) for number, step in enumerate(STEPS[name], 1)]
+        printed = [(str(number), get_step_title(step)) for number, step in enumerate(STEPS[name], 1)]
+        assert headings == [each for each in printed if each in headings]
 
 
 class TestConsole:
