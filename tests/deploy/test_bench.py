@@ -1,25 +1,18 @@
 """How the benchmark judges and records, and whether its simulated clusters still look healthy."""
 
-import shutil
 from collections import Counter
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from docs.tools.tables.figures import (
     COMMANDS_BY_SIZE,
-    COMPARISONS,
-    LARGE_CLUSTER,
-    MEMORY,
-    VALUES,
-    Choice,
     Figure,
     build_command_table,
-    build_performance_tables,
     build_readme_tables,
     find_row,
     format_sources,
+    list_performance_results,
 )
 from quorate.admission.scheduled_runs import compute_schedule_offset_s
 from tests.tools.bench.__main__ import (
@@ -30,18 +23,16 @@ from tests.tools.bench.__main__ import (
     list_shape_options,
     list_shapes,
 )
-from tests.tools.bench.backup_and_restore import Figures, Restored, Shape
+from tests.tools.bench.backup_and_restore import Shape
 from tests.tools.bench.backup_impact import CACHED, UNCACHED, Timing, list_backup_rows
 from tests.tools.bench.command import Quorate
 from tests.tools.bench.commands import list_command_rows
-from tests.tools.bench.distance import list_link_rows
 from tests.tools.bench.lost_quorum import FROM_BACKUP, FROM_MOMENT, Recovery, list_peer_rows, list_survivor_rows
 from tests.tools.bench.missed_backups import match_backups
 from tests.tools.bench.open_pages import WatchedRestore, compare_outages
-from tests.tools.bench.recording import RESULTS, name_result, read_records, record_outcome, write_records
-from tests.tools.bench.rows import Row, list_rows
+from tests.tools.bench.recording import name_result, read_records, record_outcome, write_records
+from tests.tools.bench.rows import Row
 from tests.tools.bench.simulation.fleet import FleetSize, simulate_fleet
-from tests.tools.bench.write_latency import Waits
 
 HOUR_S = 3600
 DUE_AT = 500_000 * HOUR_S + compute_schedule_offset_s("prod", HOUR_S)
@@ -101,16 +92,15 @@ def test_new_record_replaces_the_figures_and_keeps_the_failures(tmp_path):
     record_error(tmp_path, OSError())
     record_rows(tmp_path, [Row("backup", None, " s", 2)], ("--mib 1", "--times 5"))
     assert find_row(figure, tmp_path).seen == 2
-    assert format_sources([figure.result], tmp_path).endswith("12 runs, **2 failed**")
+    assert format_sources([figure.result], tmp_path).endswith("(12 runs, **2 failed**).")
 
 
-def test_failure_of_another_version_is_listed_apart(tmp_path):
+def test_figures_of_a_new_version_replace_the_failures_of_an_earlier_one(tmp_path):
     record_error(tmp_path, OSError())
     (path,) = tmp_path.iterdir()
     write_records(path, [replace(each, version="0.1.0") for each in read_records(path)])
     record_rows(tmp_path, [Row("backup", None, " s", 1)])
-    old, new = format_sources([path.stem], tmp_path).splitlines()
-    assert ("0.1.0" in old, old.endswith("1 run, **1 failed**"), new.endswith("5 runs, 0 failed")) == (True,) * 3
+    assert format_sources([path.stem], tmp_path) == "Measured with `--mib 1` (5 runs)."
 
 
 def test_interrupted_run_and_run_without_the_flag_are_not_recorded(tmp_path):
@@ -138,11 +128,9 @@ def list_recorded_names(*commands):
     return {name_result("bench", options) for options in parts + shapes}
 
 
-def test_whole_benchmark_records_the_first_choice_of_every_figure():
-    listed = (each for figures in (*COMPARISONS.values(), *VALUES.values()) for each in figures)
-    wanted = {each.figures[0].result for each in listed if isinstance(each, Choice)}
-    wanted |= {each.result for each in LARGE_CLUSTER} | set(COMMANDS_BY_SIZE.values())
-    assert wanted - list_recorded_names("", "--link region", "--link far") == set()
+def test_whole_benchmark_records_every_figure_of_records():
+    wanted = {each for each in list_performance_results() if "records" in each}
+    assert wanted - list_recorded_names("", "--link far") == set()
 
 
 def list_lost_quorum_rows(run):
@@ -166,34 +154,22 @@ def test_runs_of_a_lost_quorum_judge_every_target_and_each_estimate():
     ]
 
 
-def test_new_records_of_labs_and_links_have_the_rows_that_the_pages_select(tmp_path):
-    shutil.copytree(RESULTS, tmp_path, dirs_exist_ok=True)
-    asked, restored = build_parser().parse_args([]), Restored(777, 777, 777, 777, "")
-    waits = dict.fromkeys(("before a backup", "during one"), Waits(1, 1, 1))
-    for shape in list_shapes(asked):
-        figures = Figures(shape, 777, 1, 1, waits=waits, restore=restored, usual_restore=restored)
-        figures.lost_s = figures.usual_lost_s = 777
-        record_rows(tmp_path, list_rows(figures), list_shape_options(shape, asked))
-    distant = SimpleNamespace(get_median=lambda _: 777, lab=SimpleNamespace(nodes="abc"), figures={"memory": [1]})
+def test_new_records_have_the_rows_that_the_readme_selects(tmp_path):
     rounds = dict.fromkeys((CACHED, UNCACHED), ((Timing(777, 777),) * 2,))
-    backup_rows = [*list_backup_rows(rounds, None), Row(MEMORY, None, " MiB", 1)]
-    for words in ("", "--link region", "--link far"):
-        for run in list_runs(build_parser().parse_args(words.split())):
-            if run.only in ("backup", "link"):
-                rows = list_link_rows(distant, run.link) if run.only == "link" else backup_rows
-                record_rows(tmp_path, rows, list_part_options(run.only, run))
-            elif run.only.startswith("from-"):
-                record_rows(tmp_path, list_lost_quorum_rows(run), list_part_options(run.only, run))
-    tables = (build_readme_tables(tmp_path)["figures"], build_performance_tables(tmp_path)["links"])
-    lines = [line for table in tables for line in table.partition("\n\n")[0].splitlines()[2:]]
-    assert (len(lines), [line for line in lines if "| 777 s |" not in line]) == (11, [])
+    for run in list_runs(build_parser().parse_args([])):
+        if run.only == "backup":
+            record_rows(tmp_path, list_backup_rows(rounds, None), list_part_options(run.only, run))
+        elif run.only.startswith("from-"):
+            record_rows(tmp_path, list_lost_quorum_rows(run), list_part_options(run.only, run))
+    lines = build_readme_tables(tmp_path)["figures"].partition("\n\n")[0].splitlines()[2:]
+    assert (len(lines), [line for line in lines if "| 777 s |" not in line]) == (5, [])
 
 
-def test_table_of_commands_has_a_column_for_each_recorded_size(tmp_path):
-    for records, names in ((40_000, "ab"), (400_000, "a")):
-        rows = list_command_rows({name: [(Timing(2, 0.5), 200.0)] for name in names}, [], records)
-        record_rows(tmp_path, rows, ("--only commands", f"--records {records}"))
-    assert "| b | 2 s (daemon 200 MiB, longest write 0.50 s) | failed |" in build_command_table(tmp_path)
+def test_table_of_commands_has_a_column_for_each_size_and_shows_a_failure(tmp_path):
+    for result, names in zip(COMMANDS_BY_SIZE.values(), (["`doctor`"], ["`status`"], ["`doctor`"]), strict=True):
+        rows = list_command_rows({name: [(Timing(2, 0.5), 200.0)] for name in names}, [], 0)
+        record_rows(tmp_path, rows, (result.removeprefix("bench-"),))
+    assert "| `doctor` | 2 s | failed | 2 s |" in build_command_table(tmp_path)
 
 
 @pytest.mark.long

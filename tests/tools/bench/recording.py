@@ -1,7 +1,7 @@
 """Records of measurements in results/, from which `python -m docs.tools.tables` makes the tables of the manual.
 
-Each command has one file, with a list of records. A new record replaces those of versions without a failure.
-The records of a version with a failure stay until a person removes them, so its runs and its failures add up.
+Each command has one file, with a list of records. A new record with figures replaces the earlier ones. If a run of
+its version has failed, all records of that version stay, so that its runs and its failures add up.
 The files of `make demo` and of the test commands are written by hand, from the output of `time`.
 """
 
@@ -93,14 +93,11 @@ def list_options(parser: argparse.ArgumentParser, asked: argparse.Namespace, ign
 
 
 def add_record(path: Path, record: Record) -> None:
-    """Keep the records of each version that has a failure. If the new record has no rows, keep all."""
     earlier = read_records(path) if path.exists() else []
-    failed = list_failed_versions([*earlier, record])
-    write_records(path, [*(each for each in earlier if each.version in failed or not record.rows), record])
-
-
-def list_failed_versions(records: Sequence[Record]) -> set[str]:
-    return {each.version for each in records if each.failures}
+    if record.rows:
+        same = [each for each in earlier if each.version == record.version]
+        earlier = same if any(each.failures for each in (*same, record)) else []
+    write_records(path, [*earlier, record])
 
 
 def read_records(path: Path) -> list[Record]:
