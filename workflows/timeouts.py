@@ -1,4 +1,4 @@
-"""All timeouts and retries of activities.
+"""The usual timeouts and retries of activities. `plan_query.py` and `active_daemon.py` have their own.
 
 A step on a node can be repeated at any time, so the step of a killed worker is retried until its time is used up.
 DidNotConverge and refusals are not retried. `activities/engine/interceptors.py` measures the time where the step

@@ -1,4 +1,10 @@
-"""The labs of `make year`. Each begins with three members of etcd 3.5, except that K3s has its own etcd."""
+"""The labs of `make year`. Each begins with three members of etcd 3.5, except that K3s has its own etcd.
+
+- `kubeadm` has static pods, a worker, and a virtual IP as its `controlPlaneEndpoint`.
+- `systemd` has units of etcd and of the control plane. `uutils` is the same with uutils and sudo-rs.
+- `kubespray` has certificates for 100 years, a second etcd for events, and one API server on another machine.
+- `cfssl` has etcd alone, with one certificate for all nodes. No node has the authority's key.
+"""
 
 MEMBERS, SPARES = 3, 2
 FIRST_ETCD, NEXT_ETCD = "3.5", "3.6"

@@ -1,4 +1,24 @@
-"""Sequences of steps: which steps are possible one after another, how a seed draws them, and how they are written."""
+"""Sequences of steps: which steps are possible one after another, how a seed draws them, and how they are written.
+
+`backup`, `maintain`, `certificates`, `authority`, `upgrade` and `set-flags` run that operation. The other steps are:
+
+- `scale:SIZE`: two members join, or the two oldest leave.
+- `migrate:N`, `lose-member:N`: a free machine replaces the Nth oldest member, or that member is wiped.
+- `lose-quorum:backup`, `lose-quorum:member`: all members are wiped, or with `member` a majority.
+- `corrupt:all`, `corrupt:majority`: the databases of these members are overwritten, and their start fails.
+- `pair:learner+wiped`: two of `PAIRED_FAULTS` at once. The advice has to mend both without a restore.
+- `two-faults:daemon`: a majority is wiped while the daemon is dead. With `corrupt` instead, one member is wiped and
+  the rest of a majority is corrupt.
+- `empty-machine:member`: Quorate's machine is lost, and a majority is wiped. With `file` instead, all members are
+  wiped, and a node has a snapshot of `etcdctl` or K3s.
+- `machines:SEED`: the case of `make robustness ONLY=machines` with that seed.
+- `restore:N`: the backup of step N is restored over the serving cluster. Step 0 is the new lab.
+- `moment`: a revision that no backup has is restored.
+- `deletion`: a new namespace is deleted, and `undelete --on-member` has to bring it back from the change log.
+- `lose-site`: all machines are lost, and the cluster is restored onto new ones.
+- `edit:schedule`, `edit:recipient`: the inventory changes, and no command tells the daemon.
+- `restart:stop`, `restart:kill`: the daemon and its Temporal server are stopped or killed, and started again.
+"""
 
 import random
 from dataclasses import dataclass, replace
@@ -49,7 +69,7 @@ class SequenceError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One operation or fault. docs/contributing/labs.md says what the argument of each kind means."""
+    """One operation or fault. The docstring of this module says what the argument of each kind means."""
 
     kind: str
     argument: str = ""
