@@ -48,7 +48,6 @@ from quorate.ports import EtcdClient
 from quorate.restore.undo import build_whole_log_command, count_client_writes
 from tests.fakes.database import blobs, of_revisions
 from tests.fakes.etcd import FakeCluster
-from tests.support.cli.pages import read_page
 from tests.support.etcd.etcd_processes import (
     ETCD_CLIENTS,
     MINORS,
@@ -59,6 +58,7 @@ from tests.support.etcd.etcd_processes import (
     read_restored_revision,
     run_etcd,
 )
+from tests.support.repository import ROOT
 from tests.support.waiting import wait_until
 
 server = pytest.mark.server
@@ -305,8 +305,9 @@ def test_snapshot_taken_under_load_restores_to_its_revision(minor: str, tmp_path
 
 
 def read_at_once(db: Path) -> str:
-    """The content digest as `quorate page manifest` has it computed by hand."""
-    (script,) = re.findall(r"cat > content.py <<'EOF'\n(.*?)^EOF$", read_page("manifest"), re.DOTALL | re.MULTILINE)
+    """The content digest as the reference of formats has it computed by hand."""
+    page = (ROOT / "docs/reference/formats.md").read_text()
+    (script,) = re.findall(r"cat > content.py <<'EOF'\n(.*?)^EOF$", page, re.DOTALL | re.MULTILINE)
     completed = subprocess.run([sys.executable, "-c", script, str(db)], capture_output=True, check=True, text=True)
     return completed.stdout.split()[0]
 
