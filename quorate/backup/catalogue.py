@@ -165,8 +165,8 @@ class Manifest(StoredModel):
     """The manifest of one snapshot.
 
     `size_bytes` and `sha256` describe the bytes that etcd sent, trailer included; `db_sha256` is the trailer;
-    `stored_*` describe the object. `revision` is what a restored member serves. The one in the id is the linearizable
-    revision when the stream began, and only a name. `keys` counts by prefix, "" being all. `flags` are those of each
+    `stored_*` describe the object. `revision` is what a restored member serves. The one in the folder's name is the
+    linearizable revision when the stream began. `keys` counts by prefix, "" being all. `flags` are those of each
     member's etcd; a missing member's flags are unknown. With `auth` clients had to log in, and will have to again
     after a restore. Without `encryption` everybody who can read the store can read the backup. `content` and `pages`
     describe the bytes that the store returned; `live` counts keys by prefix as `content` counts their records.
