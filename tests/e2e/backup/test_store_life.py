@@ -23,7 +23,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 PAGE = read_page("stores")
-POLICIES = dict(zip(("smallest", "one prefix"), re.findall(r"```json\n(.*?)```", PAGE, re.DOTALL), strict=True))
+POLICIES = dict(zip(("one prefix", "smallest"), re.findall(r"```json\n(.*?)```", PAGE, re.DOTALL), strict=True))
 ROWS = [re.findall(r"s3:\w+", row) for row in re.findall(r"^\| (`s3:.*?) \|", PAGE, re.MULTILINE)]
 DELETE, LOCK = (next(row for row in ROWS if right in row) for right in ("s3:DeleteObject", "s3:PutObjectRetention"))
 ALL_RIGHTS = sorted({right for row in ROWS for right in row})
