@@ -1,4 +1,4 @@
-"""The declared JSON fields and the exit codes of cli.md, to compare them with real answers."""
+"""The declared JSON fields and the exit codes of exit-codes.md, to compare them with real answers."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -11,8 +11,9 @@ from docs.tools.tables.json_fields import SECTIONS_BY_BLOCK, Field, JsonObject, 
 from tests.support.repository import ROOT
 from worker.service.shared_answers import CommonFields
 
-EXIT_PARAGRAPH = re.compile(r"^The exit code is .+$", re.MULTILINE)
-EXIT_CODE = re.compile(r"\b(\d+) (?:if|after|whatever) ")
+COMMON_EXIT_CODES = re.compile(r"^Every command can end with (.+?)\.", re.MULTILINE)
+EXIT_CODE_ROW = re.compile(r"^\| (`.+?) \| (\d+) \|", re.MULTILINE)
+COMMAND_IN_ROW = re.compile(r"`([a-z][a-z -]*)`")
 TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", list: "list", dict: "object"}
 
 
@@ -30,19 +31,21 @@ class FieldRow:
         return [*re.findall(r"\w+", self.path), *re.findall(r"`(\w+)`", self.meaning)]
 
 
-@cache
-def read_sections(page: str) -> dict[str, str]:
-    """Return the text below each heading of the third level."""
-    parts = [each.partition("\n") for each in (ROOT / "docs/reference" / page).read_text().split("\n### ")[1:]]
-    return {heading: text.partition("\n## ")[0] for heading, _, text in parts}
-
-
 def documented_exit_codes() -> dict[str, list[int]]:
-    return {
-        command: sorted({int(code) for line in EXIT_PARAGRAPH.findall(text) for code in EXIT_CODE.findall(line)})
-        for heading, text in read_sections("cli.md").items()
+    """Return the codes of each command that has a heading in cli.md: 0, the common ones, and those of its rows."""
+    headings = re.findall(r"^### (.+)$", (ROOT / "docs/reference/cli.md").read_text(), re.MULTILINE)
+    page = (ROOT / "docs/reference/exit-codes.md").read_text()
+    (common,) = COMMON_EXIT_CODES.findall(page)
+    codes = {
+        command: {0, *map(int, re.findall(r"\d+", common))}
+        for heading in headings
         for command in list_named_commands(heading)
     }
+    for cell, code in EXIT_CODE_ROW.findall(page):
+        for words in COMMAND_IN_ROW.findall(cell):
+            for command in list_named_commands(f"quorate {words}"):
+                codes[command].add(int(code))
+    return {command: sorted(each) for command, each in codes.items()}
 
 
 @cache

@@ -94,7 +94,7 @@ def alerts() -> dict[str, list[str]]:
 
 
 def promised_answers() -> dict[str, dict[str, list[Any]]]:
-    """By command, the words that docs/reference/json.md and the exit codes that cli.md promise to scripts."""
+    """By command, the words that docs/reference/json.md and the exit codes that exit-codes.md promise to scripts."""
     rows = documented_rows()
     return {
         command: {

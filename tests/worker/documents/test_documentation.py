@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from docs.tools.tables.exit_codes import get_runbook_command
 from quorate.inventory.parser import parse_inventory
 from quorate.runbooks.table import list_runbooks
 from tests.support.cli.documented_answers import documented_rows, undocumented
@@ -28,12 +29,6 @@ PAGES = [ROOT / "README.md", *DOCS, *RUNBOOKS]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 LOOKUP_FOLDERS = {"alerts", "steps", "gates", "findings", "checks"}
 FLAGS_OF_ETCD = {"--force-new-cluster", "--name", "--wal-dir"}
-COMMAND_BY_RUNBOOK = {
-    "drill": "drill start",
-    "prove": "snapshots verify",
-    "prune": "snapshots prune",
-    "verify": "snapshots verify",
-}
 
 every_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
@@ -151,7 +146,7 @@ class TestCommands:
     @pytest.mark.parametrize(
         ("command", "fields"),
         [
-            *((COMMAND_BY_RUNBOOK.get(each.name, each.name), each.json_fields) for each in list_runbooks()),
+            *((get_runbook_command(each), each.json_fields) for each in list_runbooks()),
             ("preflight", preflight.PreflightAnswer.list_required_fields()),
             ("plan replace-member", plans.ReplacementPlanAnswer.after_error),
             ("plan restore", plans.RestorePlanAnswer.after_error),
