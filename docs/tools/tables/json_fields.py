@@ -155,8 +155,8 @@ SECTIONS_BY_BLOCK: dict[str, Sequence[JsonObject]] = {
         JsonObject(
             "quorate snapshots show",
             introduction=(
-                "The object is the manifest of the backup. [Formats](docs/reference/formats.md#the-store) "
-                "describes it."
+                "The object is the manifest of the backup. [Formats](docs/reference/formats.md#the-manifest) "
+                "describes its main fields."
             ),
         ),
         read_section(backups.VerificationAnswer, pull.CheckedSnapshot, backups.ProofAnswer),

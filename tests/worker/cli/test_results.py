@@ -8,8 +8,11 @@ from quorate.drill.prove import ProveResult
 from quorate.engine.operation import OperationResult
 from quorate.etcd.key_differences import KINDS_MAX, KeyDifference, compare_keys, limit_differences
 from quorate.runbooks.row import Outcome
+from quorate.runbooks.table import NODE_COMMANDS, get_runbook
+from tests.support.cli.documented_answers import documented_rows, undocumented
 from worker.cli.views.results import format_differences, render_prove_result, render_store_result
 from worker.cli.views.terminal import ViewStyle
+from worker.service.json.results import result_json
 from worker.service.text.results import NO_DIFFERENCES
 
 HEADING = "  differences  compared with just before the restore:"
@@ -31,6 +34,12 @@ PODS = KeyDifference("pods", 2, 0, 1, ("-/registry/pods/a/x", "</registry/pods/a
 def test_restore_result_lists_key_differences_by_kind(message: dict[str, object], lines: list[str]) -> None:
     result = OperationResult("restore-1", Outcome.RESTORED, "demo/x-41", 41, **message)  # type: ignore[arg-type]
     assert list(format_differences(result)) == lines
+
+
+@pytest.mark.parametrize("command", sorted(NODE_COMMANDS))
+def test_result_has_only_fields_that_the_manual_lists(command: str) -> None:
+    result = OperationResult(f"{command}-1", get_runbook(command).success, "demo/x-41", 41)
+    assert undocumented(result_json(result, str), documented_rows()[f"quorate {command}"]) == {}
 
 
 def test_verification_without_work_prints_no_zero_counts() -> None:

@@ -42,8 +42,8 @@ def build_approval_answer(awaiting: AwaitedApproval, operation: str) -> Approval
 
 
 class AttemptAnswer(Answer):
-    step: str
-    """The id of the step."""
+    step: str | None
+    """The id of the step. It is null until the progress of the operation has that step."""
     host: str
     """The node or store on which it works."""
     attempt: int
@@ -57,7 +57,7 @@ class AttemptAnswer(Answer):
 def build_attempt_answers(status: OperationStatus) -> list[AttemptAnswer]:
     return [
         AttemptAnswer(
-            step=find_running_step(status, each),  # type: ignore[arg-type]  # null until the progress has the step
+            step=find_running_step(status, each),
             host=each.place,
             attempt=each.attempt,
             last_error=each.failure or None,

@@ -125,6 +125,8 @@ class RestoreAnswer(ChangeAnswer, heading="quorate restore"):
     quorum before."""
     loss: LossAnswer | None
     """[What the restore has lost](docs/reference/results.md#what-a-restore-loses). It is null if that is unknown."""
+    left_out: Sequence[str]
+    """The members whose join a person has skipped. Their nodes stay fenced until `replace-member` adds them."""
 
 
 class MemberChangeAnswer(ChangeAnswer, heading="quorate replace-member, start-member, update-member, lay"):
@@ -153,14 +155,11 @@ def result_json(result: RunbookResult, format_advice: AdviceFormat) -> dict[str,
     data: dict[str, Any] = to_json_value(result)
     if not is_operation_result(result):
         return data
-    if not is_restore(result.operation):
-        kept = {*ChangeAnswer.list_fields(), *get_result_runbook(result).json_fields, "moment", "next"}
-        about_data = set(RestoreAnswer.list_fields()) - kept
-        data = {key: value for key, value in data.items() if key not in about_data}
-    data |= data.pop("undeleted") or {}
-    data |= data.pop("reverted") or {}
+    answer = RestoreAnswer if is_restore(result.operation) else ChangeAnswer
+    shown = {*answer.list_fields(), *get_result_runbook(result).json_fields, "member", "moment", "next"}
+    objects = data["undeleted"] or data["reverted"] or {}
+    data = {key: value for key, value in data.items() if key in shown} | objects
     format_mending_commands(data.get("lost", ()), format_advice)
-    del data["objectives"], data["hints"]
     if loss := result.loss:
         data["loss"] = to_json_value(loss.estimate(loss.ended_before)) | {"revisions": loss.revisions}
     if moment := build_moment_answer(result.moment):
