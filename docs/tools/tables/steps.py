@@ -21,20 +21,24 @@ def find_page(runbook: Runbook) -> Path:
 def build_step_tables(runbook: Runbook) -> dict[str, str]:
     steps = load_procedure(runbook).steps
     titles = "\n".join(f"{number}. {reword_step_title(step.title)}" for number, step in enumerate(steps, 1))
-    return {"steps": f"{titles}\n\n{' '.join(describe_failures(steps))}".rstrip()}
+    return {"steps": f"{titles}\n\n{' '.join(describe_failures(runbook, steps))}".rstrip()}
 
 
-def describe_failures(steps: Sequence[Step]) -> Iterator[str]:
+def describe_failures(runbook: Runbook, steps: Sequence[Step]) -> Iterator[str]:
     """Say what a failure leads to."""
 
     def list_numbers(is_wanted: Callable[[Step], object]) -> list[int]:
         return [number for number, step in enumerate(steps, 1) if is_wanted(step)]
 
-    if undone := list_numbers(lambda step: step.undo):
-        yield f"Quorate can undo {format_steps(undone, 'and')}."
-    if committing := list_numbers(lambda step: step.commits):
-        condition = ", whichever comes first in the plan" if committing[1:] else ""
-        yield f"The point of no return is {format_steps(committing, 'or')}{condition}."
+    undone, committing = list_numbers(lambda step: step.undo), list_numbers(lambda step: step.commits)
+    if runbook.is_rolling:  # its planner repeats steps for each member, and moves that point
+        yield f"The plan marks its point of no return. Before it, Quorate can undo {format_steps(undone, 'and')}."
+    else:
+        if undone:
+            yield f"Quorate can undo {format_steps(undone, 'and')}."
+        if committing:
+            condition = ", whichever comes first in the plan" if committing[1:] else ""
+            yield f"The point of no return is {format_steps(committing, 'or')}{condition}."
     if skippable := list_numbers(lambda step: step.may_skip):
         yield f"If the operation is held at {format_steps(skippable, 'or')}, you may skip that step."
 
