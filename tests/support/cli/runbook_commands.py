@@ -1,8 +1,8 @@
-"""The console blocks of runbooks/: what the real deciders run on an in-memory machine.
+"""The commands on the pages of steps: what the real deciders run on an in-memory machine.
 
-Prose is written by hand. A step of a restore that acts on a node has one console block: what is run on node a
-of the example inventory (tests/support/cluster/demo_cluster.py). What goes through an API has a `sh` block, also
-written by hand.
+The example is node a of tests/support/cluster/demo_cluster.py. A section shows its commands in a generated `console`
+block, without the optional ones. If nobody could type them, it is one of TYPED_SECTIONS, and has a short `sh` block
+that is written by hand. A test compares that block with the commands.
 """
 
 import re
@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
+from string import Template
 
-import zstandard
 from temporalio.testing import ActivityEnvironment
 
 from activities.adapters.local.audit_files import FileJournals
@@ -26,6 +26,7 @@ from quorate.common.released_strings import reword_step_title
 from quorate.engine.approved_plan import FirstMember, Step, WaitingNode
 from quorate.engine.plan import Plan
 from quorate.engine.step_input import NodeStepInput
+from quorate.inventory.machines import EtcdSettings
 from quorate.node.data.own_database import OwnDatabase
 from quorate.node.facts.probe import NodeState, Probe
 from quorate.node.firewall.block_removed import BlockedAddresses
@@ -33,35 +34,23 @@ from quorate.node.firewall.client_firewall import NFT_PATH
 from quorate.ports import RemoteNode
 from quorate.remote.command import Command, Node, Ticket
 from quorate.remote.disk_sync import list_changed_paths
-from quorate.restore import freeze, replace_member, thaw, tidy
+from quorate.restore import freeze, replace_member
 from quorate.restore.first_member import BUILD_STEP, order_steps
 from quorate.restore.join_recovery import build_fence
 from quorate.restore.runbook import (
     BLOCK_STEP,
-    EQUIP_STEP,
     INHERIT_STEP,
     MEMBER_SNAPSHOT_STEPS,
-    REHEARSAL_STEPS,
     RESTORE_STEPS,
-    UNEQUIP_STEP,
-    UNLIST_STEP,
 )
 from tests.fakes.machine import FakeHosts, Machine
-from tests.support.cluster.demo_cluster import COMPRESSED_SNAPSHOT, LIVE
+from tests.support.cluster.demo_cluster import COMPRESSED_SNAPSHOT
 from tests.support.demo_plans import (
-    API_SERVER_UNIT_FILE,
-    ETCD_IMAGE,
     JOINING_ETCD,
-    REMOVED_MEMBER_URL,
-    STORED_TOOL,
     TEMPORARY_ETCD,
-    TOOL_PROGRAM,
     plan,
     plan_after_abort,
     plan_from_member,
-    plan_with_authentication,
-    plan_with_stored_tool,
-    plan_with_tool_from_image,
     plan_without_c,
     replacement_plan,
     snapshot_ref,
@@ -92,18 +81,6 @@ REMOVED_NODE_HEADING = "What Quorate runs on the nodes that stay"
 ABORTED_HEADING = "Give the nodes to another restore"
 
 
-AUTHENTICATION_HEADING = "How Quorate tries the login"
-
-
-STORED_TOOL_HEADING = "From the store"
-
-
-IMAGE_TOOL_HEADING = "From the image of etcd"
-
-
-KEPT_DATA = f"{LIVE}.before-restore-01M7ZK75000000000000000000"
-
-
 MEMBER_DATA_HEADING = "From a member that does not run"
 
 
@@ -120,10 +97,18 @@ VARIANT_PAGES = {
     MEMBER_DATA_HEADING: "restore-from-member",
     REMOVED_NODE_HEADING: "restore-without-node",
     ABORTED_HEADING: "restore-after-abort",
-    AUTHENTICATION_HEADING: "restore-with-authentication",
-    IMAGE_TOOL_HEADING: "restore-tool",
-    STORED_TOOL_HEADING: "restore-tool",
 }
+
+
+TYPED_SECTIONS = {
+    ("steps/restore", "2. Restore the snapshot beside the live data"),
+    ("steps/restore", "Restore the member's own database beside its data"),
+    ("restore-from-member", MEMBER_DATA_HEADING),
+}
+
+
+# These commands warm a cache, or prove that a unit which was stopped long before cannot start.
+OPTIONAL_COMMAND = re.compile(r"sh -c '(timeout \d+ cat |said=)")
 
 
 CONSOLE_BLOCK = re.compile(r"^```console\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -222,20 +207,27 @@ class StepRunner:
         return [line for step in plan("restore-1").list_steps_to_undo(begun) for line in self.run(step, step.undo)]
 
 
+class ExampleRunner(StepRunner):
+    """Run the steps with the grace period that etcd has by default, which the pages state."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        chosen, grace_s = self.plan.chosen, EtcdSettings.model_fields["grace_s"].default
+        shares = tuple(replace(each, etcd=replace(each.etcd, grace_s=grace_s)) for each in chosen.shares)
+        self.plan = replace(self.plan, chosen=replace(chosen, shares=shares))
+
+
 @cache
 def make_restore_blocks() -> dict[str, list[str]]:
     """What is typed on node a, by heading; an undo is that of every step before it, from the last to the first."""
     with tempfile.TemporaryDirectory() as root:
-        whole = StepRunner(Path(root) / "whole")
+        whole = ExampleRunner(Path(root) / "whole")
         by_heading = {step_heading(number): whole.run(step, step.verb) for number, step in enumerate(RESTORE_STEPS)}
         by_heading[MEMBER_DATA_HEADING] = run_member_snapshot(Path(root) / "member")
         by_heading[REMOVED_NODE_HEADING] = run_without_removed_node(Path(root) / "gone")
         by_heading[ABORTED_HEADING] = run_inherit(Path(root) / "aborted")
-        by_heading[AUTHENTICATION_HEADING] = run_with_authentication(Path(root) / "auth")
-        by_heading[IMAGE_TOOL_HEADING] = run_tool_from_image(Path(root) / "no-tool")
-        by_heading[STORED_TOOL_HEADING] = run_tool_from_store(Path(root) / "in-store")
-        by_heading[UNDO_HEADING] = StepRunner(Path(root) / "undone").undo(COMMIT_INDEX)
-        by_heading[ROLLBACK_HEADING] = StepRunner(Path(root) / "rolled-back").undo(ADMIT_INDEX)
+        by_heading[UNDO_HEADING] = ExampleRunner(Path(root) / "undone").undo(COMMIT_INDEX)
+        by_heading[ROLLBACK_HEADING] = ExampleRunner(Path(root) / "rolled-back").undo(ADMIT_INDEX)
         by_heading |= run_first_member(Path(root) / "first") | run_waiting_node(Path(root) / "waiting")
     return {title: lines for title, lines in by_heading.items() if lines}
 
@@ -252,7 +244,7 @@ def plan_one_member_first(first: str) -> Plan:
 
 def run_first_member(root: Path) -> dict[str, list[str]]:
     """What only the survivor's node runs. An in-memory machine has no pages to read, so the decider is asked."""
-    runner = StepRunner(root, plan=plan_one_member_first("a"))
+    runner = ExampleRunner(root, plan=plan_one_member_first("a"))
     lines = {step.key: runner.run(step, step.verb) for step in map(runner.plan.get_step, ("claim", "bar"))}
     (task,) = runner.plan.build_step_inputs(runner.plan.get_step("stage"), runner.turn, "ann")
     assert isinstance(task, NodeStepInput)
@@ -266,7 +258,7 @@ def run_first_member(root: Path) -> dict[str, list[str]]:
 
 def run_waiting_node(root: Path) -> dict[str, list[str]]:
     """What is typed on a node that joins b, and whose promotion a person skips."""
-    runner = StepRunner(root, plan=plan_one_member_first("b"))
+    runner = ExampleRunner(root, plan=plan_one_member_first("b"))
     keys = ("claim", "bar", "fence-api", "fence", "swap", "join:a", "swap:a", "start:a")
     lines = {step.key: runner.run(step, step.verb) for step in map(runner.plan.get_step, keys)}
     fence = build_fence(runner.plan, runner.plan.get_step("promote:a"), (runner.turn, "ann")).step
@@ -279,7 +271,7 @@ def run_waiting_node(root: Path) -> dict[str, list[str]]:
 
 def run_member_snapshot(root: Path) -> list[str]:
     """What is typed on the node of a member that does not run, for its data to be had; the claim comes first."""
-    rehearsal = StepRunner(root, plan=plan_from_member())
+    rehearsal = ExampleRunner(root, plan=plan_from_member())
     rehearsal.machine.units["etcd.service"].state = "inactive"
     rehearsal.run(RESTORE_STEPS[0], RESTORE_STEPS[0].verb)
     return [
@@ -288,43 +280,18 @@ def run_member_snapshot(root: Path) -> list[str]:
 
 
 def run_without_removed_node(root: Path) -> list[str]:
-    """What is typed on every node that stays; the claim comes first."""
-    rehearsal = StepRunner(root, plan=plan_without_c())
+    """What blocks the lost node on every node that stays; the claim comes first."""
+    rehearsal = ExampleRunner(root, plan=plan_without_c())
     rehearsal.machine.files[NFT_PATH] = ""
-    rehearsal.machine.files[API_SERVER_UNIT_FILE] = f"--etcd-servers=https://10.0.0.1:2379,{REMOVED_MEMBER_URL}"
     rehearsal.run(RESTORE_STEPS[0], RESTORE_STEPS[0].verb)
-    return [line for step in (BLOCK_STEP, UNLIST_STEP) for line in rehearsal.run(step, step.verb)]
+    return rehearsal.run(BLOCK_STEP, BLOCK_STEP.verb)
 
 
 def run_inherit(root: Path) -> list[str]:
     """What is typed where another operation has left its claim."""
-    rehearsal = StepRunner(root, plan=plan_after_abort())
+    rehearsal = ExampleRunner(root, plan=plan_after_abort())
     rehearsal.machine.claim = ("restore-0", 5, 1)
     return rehearsal.run(INHERIT_STEP, INHERIT_STEP.verb)
-
-
-def run_tool_from_image(root: Path) -> list[str]:
-    """What is typed where the tool is only in an image, before the restore and after it; the claim comes first."""
-    rehearsal = StepRunner(root, plan=plan_with_tool_from_image())
-    rehearsal.machine.images[ETCD_IMAGE] = {"etcdutl": "3.6.14"}
-    rehearsal.run(RESTORE_STEPS[0], RESTORE_STEPS[0].verb)
-    return [line for step in (EQUIP_STEP, UNEQUIP_STEP) for line in rehearsal.run(step, step.verb)]
-
-
-def run_with_authentication(root: Path) -> list[str]:
-    """What is typed for somebody to log in to what is staged, and after it; the claim and the staging come first."""
-    rehearsal = StepRunner(root, plan=plan_with_authentication())
-    for step in RESTORE_STEPS[:2]:
-        rehearsal.run(step, step.verb)
-    return [line for step in REHEARSAL_STEPS if step.place == "rehearsal" for line in rehearsal.run(step, step.verb)]
-
-
-def run_tool_from_store(root: Path) -> list[str]:
-    """What is typed where the tool comes out of the store; the claim comes first."""
-    rehearsal = StepRunner(root, plan=plan_with_stored_tool())
-    rehearsal.store.objects[STORED_TOOL.key] = zstandard.compress(TOOL_PROGRAM.encode())
-    rehearsal.run(RESTORE_STEPS[0], RESTORE_STEPS[0].verb)
-    return [line for step in (EQUIP_STEP, UNEQUIP_STEP) for line in rehearsal.run(step, step.verb)]
 
 
 def step_heading(number: int) -> str:
@@ -353,21 +320,11 @@ def list_console_lines(section: str) -> list[str]:
 
 @cache
 def make_page_blocks() -> dict[str, dict[str, list[str]]]:
-    """By page: node a is frozen, and thawed again."""
+    """By page. A freeze needs only its record, because "By hand" has the commands of its other steps."""
     with tempfile.TemporaryDirectory() as root:
-        frozen = StepRunner(Path(root) / "freeze", plan=plan_freeze("freeze-1", freeze.FREEZE_STEPS))
-        found = {"freeze": make_blocks(frozen, freeze.FREEZE_STEPS)}
-        thawed = StepRunner(Path(root) / "thaw", frozen.machine, plan=plan_freeze("thaw-1", thaw.THAW_STEPS))
-        found["thaw"] = make_blocks(thawed, thaw.THAW_STEPS)
-        found["tidy"] = make_blocks(prepare_tidy(Path(root) / "tidy"), tidy.TIDY_STEPS)
-        found["replace-member"] = make_replacement_blocks(Path(root))
-        undone = StepRunner(Path(root) / "undone", plan=plan_freeze("freeze-1", freeze.FREEZE_STEPS))
-        begun = freeze.FREEZE_STEPS[:-1]
-        for step in begun:
-            undone.run(step, step.verb)
-        lines = [line for step in undone.plan.list_steps_to_undo(begun) for line in undone.run(step, step.undo)]
-        found["freeze"][f"Undo, before step {len(freeze.FREEZE_STEPS)}"] = lines
-    return found
+        frozen = ExampleRunner(Path(root) / "freeze", plan=plan_freeze("freeze-1", freeze.FREEZE_STEPS))
+        _claim, record = make_blocks(frozen, freeze.FREEZE_STEPS[:2]).items()
+        return {"freeze": dict([record]), "replace-member": make_replacement_blocks(Path(root))}
 
 
 def make_replacement_blocks(root: Path) -> dict[str, list[str]]:
@@ -381,14 +338,6 @@ def make_replacement_blocks(root: Path) -> dict[str, list[str]]:
     return {**found, f"Undo, before step {len(begun) + 1}": lines}
 
 
-def prepare_tidy(root: Path) -> StepRunner:
-    whole = plan_freeze("tidy-1", tidy.TIDY_STEPS)
-    shares = tuple(replace(share, removes=(KEPT_DATA,)) for share in whole.chosen.shares)
-    there = healthy_machine("a")
-    there.directories.add(KEPT_DATA)
-    return StepRunner(root, there, plan=replace(whole, chosen=replace(whole.chosen, shares=shares)))
-
-
 def plan_freeze(operation: str, steps: tuple[Step, ...]) -> Plan:
     whole = plan(operation)
     shares = tuple(freeze.prepare_freeze(operation, share, {}) for share in whole.chosen.shares)
@@ -400,12 +349,32 @@ def make_blocks(rehearsal: StepRunner, steps: tuple[Step, ...]) -> dict[str, lis
     return {heading: each for heading, each in lines.items() if each}
 
 
-def make_console_blocks() -> dict[str, dict[str, list[str]]]:
+def make_exact_blocks() -> dict[str, dict[str, list[str]]]:
     """By name of a page, then by heading: the commands that Quorate runs there."""
     blocks = {f"steps/{name}": lines for name, lines in make_page_blocks().items()}
     for heading, lines in make_restore_blocks().items():
         blocks.setdefault(VARIANT_PAGES.get(heading, "steps/restore"), {})[heading] = lines
     return blocks
+
+
+def make_console_blocks() -> dict[str, dict[str, list[str]]]:
+    """By name of a page, then by heading: the commands that its `console` blocks show."""
+    return {
+        name: {
+            heading: [line for line in lines if not OPTIONAL_COMMAND.match(line)]
+            for heading, lines in blocks.items()
+            if (name, heading) not in TYPED_SECTIONS
+        }
+        for name, blocks in make_exact_blocks().items()
+    }
+
+
+def list_typed_lines(section: str) -> list[str]:
+    """List the commands of a section's `sh` blocks, each on one line, with the values of its variables."""
+    text = "".join(re.findall(r"^```sh\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)).replace("\\\n", " ")
+    variables = dict(re.findall(r"^([A-Z]+)=(\S+)$", text, re.MULTILINE))
+    lines = Template(text).safe_substitute(variables).splitlines()
+    return [" ".join(shlex.split(line, comments=True)) for line in lines]
 
 
 def rewrite_page(page: str, lines: dict[str, list[str]], mark: str = "##") -> str:

@@ -26,12 +26,16 @@ from tests.support.cli.runbook_commands import (
     ADMIT_INDEX,
     COMMIT_INDEX,
     RUNBOOKS,
+    TYPED_SECTIONS,
     UNDO_HEADING,
+    ExampleRunner,
     StepRunner,
     get_step_title,
     get_title,
     list_console_lines,
+    list_typed_lines,
     make_console_blocks,
+    make_exact_blocks,
     make_restore_blocks,
     rewrite_file,
     rewrite_page,
@@ -64,6 +68,18 @@ def list_sections(pattern: str) -> list[tuple[str, str]]:
 def is_typed_by_hand(line: str) -> bool:
     blocks = re.findall(r"^```sh\n(.*?)^```$", read_page(RESTORE_STEPS_PAGE), re.MULTILINE | re.DOTALL)
     return any(each.partition("  #")[0].strip() == line for each in "".join(blocks).splitlines())
+
+
+def list_etcd_flags(lines: list[str]) -> list[str]:
+    """List the flags of the one command that runs etcd or restores its data."""
+    (line,) = (each for each in lines if "--data-dir=" in each)
+    return sorted(re.findall(r"--[\w-]+(?:=\S+| \d+)?", line.rpartition("' ")[2]))
+
+
+def list_changes(lines: list[str]) -> list[str]:
+    """List the commands that make the new directory, without their syncs and without the upload of the snapshot."""
+    programs = ("mkdir ", "install ", "cp ", "chown ", "chmod ", "mv ", "systemctl stop ")
+    return [line.partition(" && ")[0] for line in lines if line.startswith(programs) and "/incoming" not in line]
 
 
 def test_every_workflow_has_a_runbook_page_and_vice_versa() -> None:
@@ -109,17 +125,24 @@ class TestConsole:
             assert shown == lines, name
             assert rewrite_page(page, lines) == page, name
 
+    @pytest.mark.parametrize(("name", "heading"), sorted(TYPED_SECTIONS))
+    def test_short_block_has_the_flags_and_the_changes_of_quorate(self, name: str, heading: str) -> None:
+        (section,) = (each for each in split_sections(read_page(name)) if get_title(each) == heading)
+        typed, exact = list_typed_lines(section), make_exact_blocks()[name][heading]
+        assert list_etcd_flags(typed) == list_etcd_flags(exact)
+        assert list_changes(typed) == list_changes(exact)
+
     def test_make_runbooks_changes_only_console_blocks(self) -> None:
         page = read_page(RESTORE_STEPS_PAGE)
-        spoilt = page.replace(" --bump-revision 1000000000", "").replace("$ sync -d /var/lib/etcd\n", "")
+        spoilt = page.replace("$ systemctl daemon-reload\n", "")
         assert spoilt != page
         assert rewrite_page(spoilt, make_console_blocks()[RESTORE_STEPS_PAGE]) == page
 
     def test_make_runbooks_changes_only_the_marked_section_of_a_file(self) -> None:
-        text = (RUNBOOKS / "tidy.md").read_text().replace("## By hand\n", "## By hand\n```console\n$ kept\n```\n")
-        spoilt = text.replace(" && sync -d /var/lib/etcd\n", "\n")
+        text = (RUNBOOKS / "freeze.md").read_text().replace("## By hand\n", "## By hand\n```console\n$ kept\n```\n")
+        spoilt = text.replace(" && sync -d ", " ")
         assert spoilt != text
-        assert rewrite_file(spoilt, "steps/tidy", make_console_blocks()["steps/tidy"]) == text
+        assert rewrite_file(spoilt, "steps/freeze", make_console_blocks()["steps/freeze"]) == text
 
     def test_recorded_commands_equal_commands_run_on_machine(self, tmp_path: Path) -> None:
         whole = StepRunner(tmp_path)
@@ -184,11 +207,11 @@ class TestManualSteps:
     def test_documented_kill_of_hanging_process_equals_that_of_quorate(self, tmp_path: Path) -> None:
         stuck = healthy_machine("a")
         stuck.units["etcd.service"].hangs = True
-        hanging = StepRunner(tmp_path, stuck)
+        hanging = ExampleRunner(tmp_path, stuck)
         for step in runbook.RESTORE_STEPS[:COMMIT_INDEX]:
             hanging.run(step, step.verb)
         assert stuck.units["etcd.service"].state == "failed"
-        killed = [line for line in hanging.recording_hosts.lines if "kill" in line]
+        killed = [line for line in hanging.recording_hosts.lines if "systemctl kill" in line]
         assert killed
         assert all(f"$ {line}" in read_page(RESTORE_STEPS_PAGE) for line in killed)
 
