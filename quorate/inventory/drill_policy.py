@@ -128,7 +128,7 @@ class Drills(StrictModel):
     """`allowed` does not cover the fault `reboot`. A drill may cause it only if it is also listed here."""
     kit: AbsolutePath | None = Field(default=None, exclude_if=is_unset)
     """It is the path of the offline kit that the drill
-    [`site-loss`](runbooks/variants/restore-lost-site.md#the-drill-site-loss) uses, on
+    [`site-loss`](runbooks/drill.md#the-drill-site-loss) uses, on
     the daemon's machine."""
     checks: dict[OwnCheckName, OwnCheck] = Field(default={}, exclude_if=is_off)
     """It defines [checks of your own](runbooks/drill.md#your-own-checks), by the names that scenarios use."""
