@@ -1,4 +1,4 @@
-"""The newest release runs on a real cluster, and is upgraded in the middle of its operations."""
+"""The previous release runs on a real cluster, and is upgraded in the middle of its operations."""
 
 import json
 import shutil
@@ -20,7 +20,7 @@ from worker.state.daemon_notes import read_follower_states
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
-RELEASE_COMMIT = "c8999d3b"  # 0.4.0
+RELEASE_COMMIT = "c3aa5555"  # 0.5.0
 PAUSE_FILE, TOOL = "/run/pause-staging", "/usr/local/bin/etcdutl"
 PAUSING_TOOL = f"""#!/bin/sh
 case "$2 $*" in restore*--bump*) [ -e {TOOL}.paused ] || touch {TOOL}.paused {PAUSE_FILE};; esac
