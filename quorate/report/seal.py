@@ -1,5 +1,7 @@
 """The seal of a report: one signature over the document, the format and every other byte of the file.
 
+So a later version can verify a report without rendering it again.
+
 A file has text before the seal, the seal on one line, and text after it. The seal is canonical JSON with `<`, `>` and
 `&` written as escapes, so that it is valid in every format and cannot end a tag or comment early. A ticket has room
 for some tens of kilobytes, so the seal of Markdown and of JUnit XML contains a summary instead of the document.
