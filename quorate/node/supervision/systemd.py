@@ -1,4 +1,7 @@
-"""A process that is a unit of systemd. A drop-in with an assertion bars it from starting."""
+"""A process that is a unit of systemd. A drop-in with an assertion bars it from starting.
+
+A mask would not do: a runtime mask is lost at a reboot, and has no effect on a unit in /etc/systemd/system.
+"""
 
 import shlex
 from collections.abc import Sequence

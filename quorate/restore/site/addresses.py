@@ -20,6 +20,7 @@ from quorate.ports import KubeNode
 
 # The issuer and the audiences of service account tokens stay, or all these tokens would be void.
 KEPT_SETTINGS = r"""(?:service-account-issuer|api-audiences)(?:=|\s+value: +|: +)["']?[^\s"']+"""
+# It is emptied, because it names the lost instance and a Node cannot change it later.
 PROVIDER_ID = re.compile(
     r"""(?P<name>provider-id(?:=|(?<=--provider-id) +(?!-))|providerID: *)(?P<quote>["']?)[\w./:@-]+(?![^\s"',\]])"""
 )
