@@ -104,6 +104,7 @@ TYPED_SECTIONS = {
     ("steps/restore", "2. Restore the snapshot beside the live data"),
     ("steps/restore", "Restore the member's own database beside its data"),
     ("restore-from-member", MEMBER_DATA_HEADING),
+    ("steps/replace-member", "8. Let the learner join with an empty directory"),
 }
 
 
@@ -329,8 +330,9 @@ def make_page_blocks() -> dict[str, dict[str, list[str]]]:
 
 def make_replacement_blocks(root: Path) -> dict[str, list[str]]:
     """On the node of the member, where another step is, and what undoes those before the removal."""
-    found = make_blocks(StepRunner(root / "replaced", plan=replacement_plan()), replace_member.REPLACE_STEPS)
-    undone = StepRunner(root / "not-replaced", plan=replacement_plan())
+    found = make_blocks(ExampleRunner(root / "replaced", plan=replacement_plan()), replace_member.REPLACE_STEPS)
+    del found["2. Check that a new member can start on the node"]  # its trial is optional, and leaves nothing behind
+    undone = ExampleRunner(root / "not-replaced", plan=replacement_plan())
     begun = replace_member.REPLACE_STEPS[: [step.commits for step in replace_member.REPLACE_STEPS].index(True)]
     for step in begun:
         undone.run(step, step.verb)
