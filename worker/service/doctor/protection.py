@@ -259,7 +259,7 @@ def check_unattended(settings: Settings) -> Iterator[DoctorCheck]:
         return
     if not inventory.notify.webhooks:
         message = "if a backup fails, nobody is notified: the inventory has no `notify.webhooks` and no `metrics`"
-        yield build_warning("notify", subject, message)
+        yield build_warning("notify", subject, message, advise("page", "checks/notify"))
     elif not inventory.notify.deadman:
         message = "if this machine is gone, nobody is notified: the inventory has no `notify.deadman`"
         yield DoctorCheck("notify", subject, ok=True, evidence=message, is_note=True)
