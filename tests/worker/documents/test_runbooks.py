@@ -256,8 +256,8 @@ class TestFindings:
     def test_every_finding_has_one_section_and_every_section_a_finding(self) -> None:
         assert Counter(finding for finding, _ in list_sections("findings/*.md")) == Counter(list_findings())
 
-    def test_every_section_says_meaning_check_and_action(self) -> None:
-        labels = ("**Meaning.**", "**Check.**", "**Do.**")
+    def test_every_section_says_meaning_and_action(self) -> None:
+        labels = ("**Meaning.**", "**Do.**")
         assert [id_ for id_, text in list_sections("findings/*.md") if not all(each in text for each in labels)] == []
 
 

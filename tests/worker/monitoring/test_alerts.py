@@ -28,8 +28,8 @@ PAGES = {path.stem: path.read_text() for path in (ROOT / "runbooks" / "alerts").
 FORM = re.compile(
     r"# \w+\n\n\*\*When\.\*\* .+\n\n\*\*Urgency\.\*\* .+\n\n"
     r"## Check\n\n```sh\n(.+\n){1,4}```\n\n"
-    r"## What to do\n\n(?s:.+)\n\n"
-    r"## When the alert ends\n\n.+\n"
+    r"## What to do\n\n((?!## When).*\n)+"
+    r"(## When the alert ends\n\n.+\n)?"  # only if that is more than the end of its condition
 )
 ALL = QUORATE_ALERTS | ETCD_ALERTS
 
@@ -47,7 +47,7 @@ class TestPages:
         assert set(ALL) == set(PAGES)
 
     @every_alert
-    def test_alert_page_has_condition_urgency_commands_actions_and_end(self, name: str) -> None:
+    def test_alert_page_has_condition_urgency_commands_and_actions(self, name: str) -> None:
         assert FORM.fullmatch(PAGES[name])
         assert PAGES[name].startswith(f"# {name}\n")
         assert len(PAGES[name].splitlines()) <= 40
