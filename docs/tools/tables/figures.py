@@ -55,7 +55,9 @@ FROM_BACKUP = Figure("lost quorum, from a backup", BACKUP_LOST, lost_quorum.FROM
 FROM_FAR_BACKUP = Figure("lost quorum, from a backup, 300 ms away", FAR_BACKUP_LOST, lost_quorum.FROM_BACKUP)
 README_FIGURES = (FROM_SURVIVOR, FROM_BACKUP, FROM_FAR_BACKUP, BACKUP, LONGEST_WRITE)
 
-# By the name of their block. These stand beside the script.
+LOOKS_HEADER = ("during", "longest write", "without it")
+
+# By the name of their block. These stand beside the script, or beside the idle cluster.
 COMPARISONS = {
     "backup": (
         BACKUP,
@@ -85,6 +87,10 @@ COMPARISONS = {
             "bench-only-k3s",
             "from the first stop until all API servers take writes, against --cluster-reset and rejoin",
         ),
+    ),
+    "looks": tuple(
+        Figure(each, LOOKS, f"longest write during {each}, against an idle cluster")
+        for each in ("`quorate`", "`doctor`", "an open console")
     ),
 }
 VALUES = {
@@ -120,10 +126,6 @@ VALUES = {
         Figure("600 ms with drops, 50 writes a second", f"{EDGE}-rate-50-only-log-delay", LOG_DELAY),
     ),
     "clients": (
-        *(
-            Figure(f"longest write during {each}", LOOKS, f"longest write during {each}, against an idle cluster")
-            for each in ("`quorate`", "`doctor`", "an open console")
-        ),
         Figure(
             "longest write through an API server during ten backups, kubeadm",
             KUBEADM_BACKUPS,
@@ -206,7 +208,9 @@ def list_performance_results() -> list[str]:
 def build_performance_tables(folder: Path = RESULTS) -> dict[str, str]:
     tables = {"machine": describe_machine(list_performance_results(), folder)}
     for name, figures in COMPARISONS.items():
-        table = format_comparisons(("what", "Quorate", "script"), figures, folder)
+        table = format_comparisons(
+            LOOKS_HEADER if name == "looks" else ("what", "Quorate", "script"), figures, folder
+        )
         tables[name] = f"{table}\n\n{format_sources((each.result for each in figures), folder)}"
     tables |= {name: format_values(figures, folder) for name, figures in VALUES.items()}
     return tables | {"commands": build_command_table(folder)}
