@@ -79,6 +79,8 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
         yield from (processes.build_program_script(UNIT_PROPERTIES), static_pods.IMAGES_SCRIPT)
     elif probe.running:
         yield processes.build_process_script()
+    if probe.pods and (probe.programs or probe.running):
+        yield static_pods.PODS_SCRIPT  # again: a container that has started since would seem to run in no pod
     if probe.keepalived:
         yield processes.KEEPALIVED_SCRIPT
     if probe.signs:

@@ -287,5 +287,27 @@ def test_etcd_that_runs_in_no_known_pod_is_refused(flag: str, is_refused: bool) 
     assert bool(explain_unsupervised(cluster, "a", parse_probe_output(printed))) == is_refused
 
 
+def test_container_that_starts_during_a_survey_is_found_in_its_pod(tmp_path) -> None:
+    """The kubelet starts an etcd without a quorum again and again. Here `pidof` finds a new one."""
+    container = {"name": "etcd", "image": "etcd", "command": ["etcd", "--name=a"]}
+    files = {
+        ETCD.manifest: json.dumps({"kind": "Pod", "metadata": {"name": "etcd"}, "spec": {"containers": [container]}}),
+        f"/var/log/pods/kube-system_{POD.name}_{POD.uid}/etcd/0.log": "",
+        "/proc/uptime": "1 1",
+        "/new/7/cgroup": f"0::/kubepods/burstable/pod{POD.uid}/1\n",
+        "/new/7/comm": "etcd\n",
+        "/new/7/cmdline": "etcd\0--name=a\0",
+    }
+    for path, text in files.items():
+        (file := tmp_path / path.lstrip("/")).parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+    stubs = "pidof() { case $* in *etcd*) cp -r new/7 proc; echo 7;; *) false;; esac; }; systemctl() { :; }\n"
+    script = stubs + build_probe_script(Probe(pods=(ETCD.manifest,), programs=True))
+    script = script.replace("/proc/", "./proc/").replace("/var/", "./var/").replace("/etc/kube", "./etc/kube")
+    printed = subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
+    pod = parse_probe_output(printed.replace("./etc/kube", "/etc/kube")).units[ETCD.manifest]
+    assert (pod.state, pod.argv) == ("active", ("etcd", "--name=a"))
+
+
 def test_fenced_manifest_is_beside_kubelet_directory() -> None:
     assert static_pods.get_parked_path(ETCD.manifest) == PARKED
