@@ -183,6 +183,14 @@ def test_latest_operation_is_newest_finished_one(tmp_path: Path) -> None:
     assert find_last_ended(tmp_path) == names[1]
 
 
+@pytest.mark.parametrize(("after_s", "kind"), [(5, "drill"), (61, "prove")])
+def test_latest_operation_is_the_drill_and_not_one_that_began_during_it(tmp_path, after_s, kind) -> None:
+    for name in (operation("drill"), operation("prove", after_s)):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / "outcome.json").write_text('{"duration_s": 60}')
+    assert find_last_ended(tmp_path).startswith(kind)
+
+
 @pytest.mark.parametrize(
     ("kinds", "watched"),
     [

@@ -12,9 +12,11 @@ from activities.path_checks import is_directory
 from quorate.common.advice import advise
 from quorate.common.errors import BadInput, Corrupt, QuorateError
 from quorate.common.input_files import join_chunks
+from quorate.common.operation_ids import parse_operation_time
 from quorate.engine.record_files import OPERATION_BYTES_MAX, list_record_files
 from quorate.engine.record_layout import CLUSTER_FILE, get_record_directory
 from quorate.inventory.fields import format_setting_duration
+from quorate.runbooks.table import get_operation_abilities
 from worker.runtime.own_outcome import seal_outcome
 from worker.service.answer import Answer
 from worker.state.damaged_files import is_cut, repair_file
@@ -108,7 +110,10 @@ def describe_damage(record: OperationRecord) -> str:
 
 
 def find_last_ended(root: Path, is_wanted: Callable[[dict[str, Any]], bool] = lambda _: True) -> str:
-    """Return the newest closed operation whose outcome is wanted, else the newest of all."""
+    """Return the newest closed operation whose outcome is wanted, else the newest of all.
+
+    A drill counts as newer than the operations that began while it ran, such as its own.
+    """
     names = [path.name for path in root.iterdir() if is_directory(path)] if is_directory(root) else []
     if not names:
         raise BadInput("no operation is on record here", next=advise("operations ls"))
@@ -118,7 +123,13 @@ def find_last_ended(root: Path, is_wanted: Callable[[dict[str, Any]], bool] = la
         for name in newest_first
         if (outcome := read_last_outcome(root / name)) is not None and is_wanted(outcome)
     )
-    return next(ended_names, newest_first[0])
+    newest = next(ended_names, newest_first[0])
+    drill = next((name for name in newest_first if get_operation_abilities(name).runs_scenario), newest)
+    duration_s = (read_last_outcome(root / drill) or {}).get("duration_s")
+    with suppress(ValueError):  # a name without a ULID
+        if duration_s and parse_operation_time(newest) <= parse_operation_time(drill) + duration_s:
+            return drill
+    return newest
 
 
 def read_last_outcome(directory: Path) -> dict[str, Any] | None:
