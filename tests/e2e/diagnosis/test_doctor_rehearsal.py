@@ -113,7 +113,7 @@ def test_node_on_which_a_restore_cannot_write_or_look_fails_doctor(user):
     user.protect()
     for directory in ("/var/lib/etcd", "/var/lib/quorate"):
         run_on_node(user.lab, f"mkdir -p {directory}; mount --bind -o ro {directory} {directory}")
-        assert "Read-only" in list_failures(user)["restorable"]
+        assert "read-only" in list_failures(user)["restorable"].lower()
         run_on_node(user.lab, f"umount -l {directory}")
     for program, check in (("dd", "restorable"), ("stat", "shell")):
         run_on_node(user.lab, f"ln -s /bin/false /usr/local/bin/{program}")
