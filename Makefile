@@ -113,7 +113,7 @@ bench: setup  ## the figures of docs/reference/performance.md, beside a shell sc
 screens: setup  ## type commands on a lab, and rewrite the screens in README.md and docs/
 	@$(BIN)/python -m docs.tools.screens
 
-picture: setup  ## wreck a lab, and take docs/console.png from its console
+picture: setup  ## run a drill on a lab and wreck it, and take docs/report.png and docs/console.png
 	@$(BIN)/python -m deploy.demo.picture
 
 runbooks: setup  ## rewrite the console blocks of runbooks/

@@ -88,8 +88,17 @@ def test_backup_is_proved_on_a_follower_without_a_sandbox_in_the_inventory(quora
 
 
 def test_drill_uses_a_follower_as_its_sandbox(quorate: QuorateCli) -> None:
+    """This is the drill of the README, with a check that reads the restored API."""
+    with edit_cluster(quorate) as cluster:
+        cluster["drills"] = {
+            "checks": {"shop": {"command": [str(KUBECTL), "-n", "shop", "get", "secret", "db"]}},
+            "scenarios": {"restore-sandbox": {"checks": ["shop"]}},
+        }
+    quorate.json("reload")
     result = follow_advice(quorate, "drill", "start", "restore-sandbox", quorate.cluster, exit_code=4)
     assert (result["outcome"], list_sandbox_leftovers(quorate)) == ("passed", [])
+    assert [each["passed"] for each in result["checks"] if each["id"].endswith("shop")] == [True]
+    assert result["operation"] in quorate.run("report", "latest", "-f", "md").stdout
 
 
 def test_sandbox_keeps_its_limits_and_is_not_taken_for_the_member(quorate: QuorateCli, tmp_path: Path) -> None:
