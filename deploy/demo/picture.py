@@ -16,6 +16,7 @@ from deploy.lab import apt
 from deploy.lab.binaries import CONTROL_PLANE
 from deploy.lab.chromium import make_chromium
 from deploy.lab.lab import LabSpec, down, load, up, wreck
+from deploy.lab.load import NAMESPACE
 from quorate.common.errors import StillRunning
 
 SPEC = LabSpec("prod-eu", members=3, control_plane="systemd")
@@ -59,7 +60,7 @@ def protect_cluster(workstation: Workstation) -> None:
     inventory = yaml.safe_load(config.read_text()) | {"console": {"listen": "127.0.0.1:0"}}
     inventory["clusters"][SPEC.name]["approval"] = {"people": 2, "approvers": ["ann", "kim", "lee"]}
     inventory["clusters"][SPEC.name]["drills"] = {
-        "checks": {"shop": {"command": ["./kubectl", "-n", world.NAMESPACE, "get", "deployment", "shop"]}},
+        "checks": {"shop": {"command": ["./kubectl", "-n", NAMESPACE, "get", "deployment", "shop"]}},
         "scenarios": {"restore-sandbox": {"checks": ["shop"]}},
     }
     (workstation.home / "kubectl").symlink_to(CONTROL_PLANE.folder / "kubectl")  # a check has a fixed PATH

@@ -75,12 +75,7 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
     yield from map(build_mention_script, probe.mentions)
     if probe.tables:
         yield "nft list tables 2>/dev/null"
-    if probe.programs:
-        yield from (processes.build_program_script(UNIT_PROPERTIES), static_pods.IMAGES_SCRIPT)
-    elif probe.running:
-        yield processes.build_process_script()
-    if probe.pods and (probe.programs or probe.running):
-        yield static_pods.PODS_SCRIPT  # again: a container that has started since would seem to run in no pod
+    yield from _build_program_lines(probe)
     if probe.keepalived:
         yield processes.KEEPALIVED_SCRIPT
     if probe.signs:
@@ -98,6 +93,15 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
 
 def build_mention_script(mention: file_listing.TextSearch) -> str:
     return file_listing.build_search_script(mention, get_process(mention.where).build_settings_words())
+
+
+def _build_program_lines(probe: Probe) -> Iterator[str]:
+    if probe.programs:
+        yield from (processes.build_program_script(UNIT_PROPERTIES), static_pods.IMAGES_SCRIPT)
+    elif probe.running:
+        yield processes.build_process_script()
+    if probe.pods and (probe.programs or probe.running):
+        yield static_pods.PODS_SCRIPT  # again: a container that has started since would seem to run in no pod
 
 
 def _build_diagnostics_lines(request: diagnostics.DiagnosticsRequest, configs: dict[str, str]) -> Iterator[str]:
