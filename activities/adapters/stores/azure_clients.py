@@ -15,7 +15,13 @@ from requests.adapters import HTTPAdapter
 from urllib3 import HTTPConnectionPool, HTTPSConnectionPool, ProxyManager
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
-from activities.adapters.stores.azure_store import AZURE_PAGE, AzureStore, map_azure_errors, restrict_library_logs
+from activities.adapters.stores.azure_store import (
+    AZURE_PAGE,
+    BLOCK_BYTES,
+    AzureStore,
+    map_azure_errors,
+    restrict_library_logs,
+)
 from activities.adapters.stores.transfers import SlowSending
 from activities.adapters.tls import WithOwnContext
 from quorate.common.errors import Denied
@@ -105,6 +111,7 @@ def build_client(settings: Azure, secret: str) -> ContainerClient:
             ),
             retry_policy=LinearRetry(backoff=RETRY_PAUSE_S, retry_total=RETRIES, random_jitter_range=1),
             permit_redirects=False,  # a credential goes only to the endpoint of the inventory
+            max_single_put_size=BLOCK_BYTES,
             max_single_get_size=FIRST_READ_BYTES,
             max_chunk_get_size=READ_BYTES,
         )

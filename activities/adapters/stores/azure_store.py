@@ -10,12 +10,14 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from http import HTTPStatus
 from http.client import HTTPException
 from typing import Any
 
 import urllib3.exceptions
 from azure.core import MatchConditions
 from azure.core.exceptions import AzureError, HttpResponseError, ResourceModifiedError
+from azure.core.pipeline import PipelineResponse
 from azure.storage.blob import BlobBlock, BlobClient, BlobProperties, ContainerClient, ImmutabilityPolicy
 from requests.utils import get_environ_proxies, select_proxy
 
@@ -38,6 +40,17 @@ ARCHIVE_TIER = "Archive"  # an object keeps it until it is back
 BLOCKS_ID = "uncommitted-blocks"  # Azure has no id for an upload
 BEFORE_ANY_OBJECT = datetime(2000, 1, 1, tzinfo=UTC)
 LOCK_MODES: dict[LockMode, str] = {"compliance": "Locked", "governance": "Unlocked"}
+
+
+def require_listing(answer: PipelineResponse[Any, Any]) -> None:
+    """The library takes any other XML, such as a page for logging in, for an empty listing."""
+    response = answer.http_response
+    if response.status_code == HTTPStatus.OK and b"<EnumerationResults" not in response.body():
+        raise ValueError("it is no listing")
+
+
+# The library's default format, Arrow, needs a newer version of the API than Quorate asks for.
+LIST_OPTIONS: dict[str, Any] = {"response_format": "xml", "raw_response_hook": require_listing}
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +228,7 @@ class AzureStore:
         """List one object: a SAS of a container may not read the container's properties."""
         what = f"container {self.settings.container} of the account {self.settings.account}"
         with self._map_errors(what):
-            next(self.client.list_blobs(self._format_name(""), results_per_page=1).by_page())
+            next(self.client.list_blobs(self._format_name(""), results_per_page=1, **LIST_OPTIONS).by_page())
         has_folders = False
         with suppress(Denied), self._map_errors(what):
             has_folders = bool(self.client.get_account_information().get("is_hns_enabled"))
@@ -227,13 +240,13 @@ class AzureStore:
         name, details = self._format_name(prefix), list(include) or None
         with self._map_errors(f"ls {self._format_url(prefix)}"):
             if not skip:
-                yield from self.client.list_blobs(name, details)
+                yield from self.client.list_blobs(name, details, **LIST_OPTIONS)
                 return
-            for row in self.client.walk_blobs(name, details):
+            for row in self.client.walk_blobs(name, details, **LIST_OPTIONS):
                 if isinstance(row, BlobProperties):
                     yield row
                 elif row.name != self._format_name(skip):
-                    yield from self.client.list_blobs(row.name, details)
+                    yield from self.client.list_blobs(row.name, details, **LIST_OPTIONS)
 
     def _read_properties(self, key: str, action: str) -> BlobProperties:
         with self._map_errors(f"{action} {self._format_url(key)}"):
