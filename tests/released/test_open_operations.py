@@ -1,4 +1,4 @@
-"""The undeletes and the restore of a moment that a released version has left open, and their approvals by passkey."""
+"""The undeletes and the restores that a released version has left open, and their approvals by passkey."""
 
 import asyncio
 import io
@@ -40,6 +40,8 @@ from tests.support.released.sample_files import (
     BLOG,
     FENCE_VERSIONS,
     FENCED_CONFIG_MAP,
+    FIRST_MEMBER_VERSIONS,
+    OWN_CHECK,
     SHOP_VERSIONS,
     mark_middle_versions,
     sample,
@@ -187,7 +189,7 @@ async def retry_held_operation(cli: ReleasedCli, temporal_binary: Path) -> tuple
             ),
         ):
             handle = server.client.get_workflow_handle(
-                NAMES.workflow("shop", Lock.NODES), result_type=OperationResult
+                NAMES.workflow(*wiring.settings.inventory.clusters, Lock.NODES), result_type=OperationResult
             )
             hold = await (await handle.describe()).memo_value("hold", type_hint=Hold)
             await handle.execute_update("resolve", HoldResolution(hold.number, HoldChoice.RETRY, "lee"))
@@ -249,3 +251,37 @@ async def test_open_fenced_undelete_goes_on_and_its_fence_is_lifted(
             assert 0 < find_fence_revision(etcd) < etcd.read_records([key])[key].create_revision
             remove_fence_records(etcd)
             assert etcd.count("/registry/validatingadmissionpolic") == 0
+
+
+@pytest.mark.parametrize("first_version", mark_middle_versions(FIRST_MEMBER_VERSIONS))
+class TestOneMemberFirst:
+    def test_drill_keeps_its_answers_and_the_check_of_the_user(self, first_version, tmp_path, capsys) -> None:
+        cli = ReleasedCli(unpack_home(first_version, "first", tmp_path / "home", "joining"), capsys)
+        answers = {" ".join(each["command"][:2]): each for each in sample(first_version, "answers-first")}
+        operation = answers["drill start"]["answer"]["operation"]
+        assert cli.repeat_command(answers["audit verify"])["sealed"]
+        cli.repeat_command(answers["operations show"])
+        assert (
+            cli.repeat_command(answers[f"watch {operation}"])["checks"] == answers["drill start"]["answer"]["checks"]
+        )
+        assert OWN_CHECK in cli.run("report", operation, "-f", "junit")
+        assert "3 open orders" in cli.run("report", operation, "-f", "md")
+        for form in ("html", "md", "json"):
+            assert cli.json("report", "verify", str(cli.home / f"report.{form}"))["vouched"] == "own"
+
+    def test_claims_of_the_nodes_lead_to_the_join(self, first_version) -> None:
+        claims = {}
+        for name, files in unpack_nodes(first_version, "joining").items():
+            with tarfile.open(fileobj=io.BytesIO(files)) as tar:
+                claims[name] = claim = parse_claim(tar.extractfile("var/lib/quorate/first/claim").read().decode())
+                plan = tar.extractfile(f"var/lib/quorate/first/{claim.operation}/{PLAN_FILE}").read().decode()
+        assert find_adoption_point(NodeTraces(claims, plan), "first").step == "join:first-2"
+
+    @pytest.mark.server
+    async def test_open_restore_lets_the_last_member_join(self, first_version, temporal_binary, capsys) -> None:
+        with unpack_running_home(first_version, "first", "joining") as home:
+            cli = ReleasedCli(home, capsys)
+            hold, result, _ = await retry_held_operation(cli, temporal_binary)
+            assert (hold.step, result.outcome, result.left_out) == ("join:first-2", "restored", ())
+            assert "promote:first-2" in {each.id for each in result.steps if each.state == "done"}
+            assert (await asyncio.to_thread(cli.json, "audit", "verify", result.operation))["sealed"]

@@ -9,7 +9,6 @@ but a step that runs has one, so only a held operation can still be continued ye
 
 import asyncio
 import base64
-import gzip
 import json
 import shutil
 import subprocess
@@ -28,11 +27,8 @@ from deploy.lab.wreck import run_checked
 from quorate.engine.approval import APPROVAL_NAMESPACE, format_approval_message, format_expiry
 from quorate.engine.operation import AwaitedApproval
 from quorate.engine.passkeys import build_challenge
-from tests.record import cleaned
 from tests.support.console.console_server import send_request
 from tests.support.console.passkeys import SoftwarePasskey, build_form_fields
-from tests.support.e2e.lab_histories import fetch_newest
-from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.shop_namespace import kubectl
 from tests.support.released.record_release import (
     OVERRIDE,
@@ -63,10 +59,6 @@ class OpenOperationRecorder(LabRecorder):
     """Ann asks for each operation, and Kim approves it in the console."""
 
     passkey: SoftwarePasskey = field(kw_only=True)
-
-    @property
-    def cli(self) -> QuorateCli:
-        return QuorateCli(self.lab, self.home / "quorate.yaml")
 
     def wait_until_logged(self, revision: int) -> None:
         def is_logged() -> bool:
@@ -132,21 +124,6 @@ class OpenOperationRecorder(LabRecorder):
         form |= sign(APPROVAL_NAMESPACE, format_approval_message(CLUSTER, operation, awaiting))
         answer = send_request(f"{CONSOLE_URL}/operations/{operation}/approve", form=form, cookie=login.cookie)
         assert answer.status == 303, answer.text
-
-    def write_history(self, out: Path, runbook: str, ending: str) -> None:
-        path = out / "histories" / runbook / f"{ending}.json.gz"
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(gzip.compress(cleaned(asyncio.run(fetch_newest(self.cli, runbook)), {}).encode(), mtime=0))
-
-    def keep_open_operation(self, out: Path, runbook: str, ending: str, *, name: str = "") -> None:
-        self.write_history(out, runbook, ending)
-        self.kill_daemon()
-        self.pack_home(out / f"{CLUSTER}-{name or runbook}.tar.xz")
-
-    def continue_operation(self, operation: str) -> dict[str, Any]:
-        self.ask("up", "--detach")
-        self.ask("retry", operation, "--as", "ann")
-        return self.ask("watch", operation)
 
     def hold_undelete(self, out: Path) -> None:
         """The kubeconfig disappears while the undelete waits for a finalizer, so it cannot create anything."""

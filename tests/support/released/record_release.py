@@ -5,6 +5,7 @@ machine, and `no-ssh` is the same without SSH in its inventory. `demo` is in mem
 lab of real nodes. All files are below one directory, so that no path of the machine is in them.
 """
 
+import asyncio
 import base64
 import gzip
 import io
@@ -35,8 +36,11 @@ from deploy.lab import age
 from deploy.lab.binaries import TEMPORAL
 from deploy.lab.lab import Lab, LabSpec, down, up
 from deploy.lab.wreck import run_checked
+from tests.record import cleaned
 from tests.support.backup.backup_with_bundle import BundleBackup
 from tests.support.cluster.demo_cluster import INVENTORY
+from tests.support.e2e.lab_histories import fetch_newest
+from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.etcd.etcd_processes import EtcdCluster, prepare_etcd
 from tests.support.released.sample_files import HOMES, KEY, PORT, TLS, replaced, rewrite_database
 from tests.support.repository import ROOT
@@ -153,6 +157,25 @@ class LabRecorder(Recorder):
     lab: Lab = field(kw_only=True)
     newest: str = "latest"  # of the backups that are kept
 
+    @property
+    def cli(self) -> QuorateCli:
+        return QuorateCli(self.lab, self.home / "quorate.yaml")
+
+    def write_history(self, out: Path, runbook: str, ending: str) -> None:
+        path = out / "histories" / runbook / f"{ending}.json.gz"
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(gzip.compress(cleaned(asyncio.run(fetch_newest(self.cli, runbook)), {}).encode(), mtime=0))
+
+    def keep_open_operation(self, out: Path, runbook: str, ending: str, *, name: str = "") -> None:
+        self.write_history(out, runbook, ending)
+        self.kill_daemon()
+        self.pack_home(out / f"{self.cluster}-{name or runbook}.tar.xz")
+
+    def continue_operation(self, operation: str) -> dict[str, Any]:
+        self.ask("up", "--detach")
+        self.ask("retry", operation, "--as", "ann")
+        return self.ask("watch", operation)
+
     def run_all(self) -> None:
         """Every runbook that changes nodes."""
         for words in ("inspect", "doctor", "plan restore"):
@@ -235,14 +258,14 @@ def hide_machine_paths(state: Path) -> None:
 def pack(folder: Path, path: Path, without: tuple[str, ...]) -> None:
     """Owned by nobody in particular."""
 
-    def cleaned(info: tarfile.TarInfo) -> tarfile.TarInfo | None:
+    def disown(info: tarfile.TarInfo) -> tarfile.TarInfo | None:
         info.uid = info.gid = 0
         info.uname = info.gname = "root"
         return None if info.name.startswith(without) else info
 
     with tarfile.open(path, "w:xz", preset=9) as tar:
         for each in sorted(folder.iterdir()):
-            tar.add(each, each.name, filter=cleaned)
+            tar.add(each, each.name, filter=disown)
 
 
 def empty(home: Path) -> Path:
@@ -333,7 +356,7 @@ def copy_lab_access(lab: Lab, home: Path) -> dict[str, Any]:
     """Copy the keys of a lab, and return its entry of the inventory with their new paths."""
     for name in ("ssh", "pki"):
         shutil.copytree(lab.folder / name, home / name)
-    for name in (age.OURS, age.ESCROW, "admin.kubeconfig"):
+    for name in (age.OURS, age.ESCROW, *["admin.kubeconfig"] * bool(lab.kubeconfig)):
         shutil.copy(lab.folder / name, home)
     return yaml.safe_load(Path(lab.config).read_text().replace(str(lab.folder), str(home)))["clusters"][lab.name]
 

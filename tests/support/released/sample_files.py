@@ -25,6 +25,7 @@ HOMES = {
     "logged": "/tmp/quorate-log",
     "shop": "/tmp/quorate-k8s",
     "no-ssh": "/tmp/quorate-url",
+    "first": "/tmp/quorate-1st",
 }  # by cluster, where all of ours was
 PORT = "23799"  # of the only member of `alone`, `logged` and `no-ssh`
 KEY = "/sample"  # every backup holds it
@@ -32,6 +33,7 @@ TLS = {"cacert": "ca.crt", "cert": "server.crt", "key": "server.key"}
 SHOP_LAB = {"members": 1, "control_plane": "systemd", "sandbox": True}
 BLOG = {"first": "written after the backup", "second": "also only in the change log"}  # deleted ConfigMaps of `shop`
 FENCED_CONFIG_MAP = "fenced"  # also in the namespace `blog`
+OWN_CHECK = "orders"  # in the drill of `first`
 RELEASED = ROOT / "tests/released"
 VERSIONS = sorted(path.name for path in RELEASED.iterdir() if (path / "schemas.json").exists())
 PROMISED_VERSIONS = [version for version in VERSIONS if (RELEASED / version / "promised.json").exists()]
@@ -44,6 +46,7 @@ SAMPLES = [
 ]
 LOG_VERSIONS = [version for version, cluster in SAMPLES if cluster == "logged"]
 SHOP_VERSIONS = [version for version, cluster in SAMPLES if cluster == "shop"]
+FIRST_MEMBER_VERSIONS = [version for version, cluster in SAMPLES if cluster == "first"]
 FENCE_VERSIONS = [version for version in VERSIONS if (RELEASED / version / "shop-fenced.tar.xz").exists()]
 # Of releases, and what was recorded since.
 HISTORIES = [*sorted(RELEASED.glob("*/histories/*/*.json.gz")), *sorted(RELEASED.glob("../histories/*/*.json*"))]
