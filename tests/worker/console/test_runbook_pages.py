@@ -46,7 +46,7 @@ def test_html_and_images_stay_text_and_the_manual_is_not_taken_for_a_runbook(tmp
 
 async def test_search_leads_to_a_gate_and_on_to_a_runbook_without_script(browser, console):
     page = await browser.open_page(console, "/runbooks", script=False)
-    await page.get_by_role("searchbox").fill("Impostor linearizable")
+    await page.get_by_role("searchbox").fill("Majority linearizable")
     async with page.expect_navigation():
         await page.get_by_role("button", name="Search").click()
     await expect(page.get_by_role("link", name="EtcdCommitSlow")).to_have_count(0)
