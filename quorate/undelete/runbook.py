@@ -96,7 +96,7 @@ FENCED_STEPS = (
     FENCE_STEP,
     FENCED_WRITE_STEP,
     RESTART_STEP,
-    # Without the fence, a removal of the records would set off the garbage collector.
+    # This step commits, because an undo that removes the records without the fence sets off the garbage collector.
     Step("lift", "Lift the admission fence", "fence.lift", "cluster", commits=True),
     COMPARE_STEP,
 )

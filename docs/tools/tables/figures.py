@@ -57,7 +57,7 @@ README_FIGURES = (FROM_SURVIVOR, FROM_BACKUP, FROM_FAR_BACKUP, BACKUP, LONGEST_W
 
 LOOKS_HEADER = ("during", "longest write", "without it")
 
-# By the name of their block. These stand beside the script, or beside the idle cluster.
+# The key is the name of the block on the page. These figures stand beside the script, or beside the idle cluster.
 COMPARISONS = {
     "backup": (
         BACKUP,
