@@ -17,11 +17,6 @@ LISTED_SERVERS = r"tr '\0' '\n' </proc/$(pidof kube-apiserver)/cmdline | sed -n 
 def served(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
     for quorate in work.run_changing_lab("a", members=1, control_plane=request.param, spares=3):
         work.name_authority(quorate)
-        with work.edit_cluster(quorate) as cluster:
-            outside = quorate.lab.outside
-            cluster["kubernetes"]["api_servers"] = [
-                {"name": each.name, "host": each.address, "unit": "kube-apiserver.service"} for each in outside
-            ]
         yield quorate
 
 

@@ -34,10 +34,6 @@ def served(request: pytest.FixtureRequest) -> Iterator[QuorateCli]:
     for quorate in work.run_changing_lab("r", members=3, control_plane=request.param):
         with work.edit_cluster(quorate) as cluster:
             cluster["ssh"]["forward"] = True  # Quorate's own connection then begins on a node with an API server
-            cluster["kubernetes"]["api_servers"] = [
-                {"name": each.name, "host": each.address, "unit": "kube-apiserver.service"}
-                for each in quorate.lab.outside
-            ]
         load(quorate.lab, DATA_MIB)
         yield quorate
 

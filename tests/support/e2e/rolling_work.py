@@ -41,6 +41,12 @@ ChooseSteps = Callable[[list[str]], list[str]]
 
 def run_changing_lab(name: str, **shape: object) -> Iterator[QuorateCli]:
     for made in run_lab(name, **{"control_plane": "none", **shape}):
+        if made.outside:  # a backup without the files of the API servers is degraded
+            with edit_cluster(QuorateCli(made, Path(made.config))) as cluster:
+                cluster["kubernetes"]["api_servers"] = [
+                    {"name": each.name, "host": each.address, "unit": "kube-apiserver.service"}
+                    for each in made.outside
+                ]
         yield from run_daemon_with_backup(made)
 
 
