@@ -31,7 +31,6 @@ from quorate.undelete.exact_gates import CONTROLLERS_RULE, RECORDS_RULE, SOURCE_
 from quorate.undelete.fence_choice import WATCH_S, ExactWay, choose_watch_s
 from quorate.undelete.obstacles import Right
 
-UNCHANGED = "unchanged"
 READING_S = 3600.0  # to restore a backup in the sandbox, as in a proof
 SERVER_RESTART_S = 30
 NAMESPACE_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")

@@ -273,7 +273,7 @@ def revert(
             if reversion.left_alone:
                 advice = advise_after_revert(reversion.left_alone)
                 text = f"\nNothing can be reverted, so nothing was changed.\n{format_next(advice)}"
-            answer.update(**reversion_json(reversion), outcome="unchanged", error=None)
+            answer.end_unchanged(**reversion_json(reversion))
             cli.print_answer(answer, lambda: text)
             return FINDINGS if reversion.left_alone else 0
         if shared.dry_run:

@@ -58,6 +58,10 @@ class ChangeAnswer(ResultAnswer, heading="The result of a change"):
     error: ErrorAnswer | None
     """The reason why the operation did not succeed."""
 
+    def end_unchanged(self, **fields: Any) -> None:
+        """Add the result of a command that has nothing to write, and so starts no operation."""
+        self.update(**{"findings": [], "decisions": [], "where": [], **fields}, outcome="unchanged", error=None)
+
 
 class DifferenceAnswer(Answer):
     kind: str

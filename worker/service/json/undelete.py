@@ -7,7 +7,7 @@ from typing import Any
 from quorate.common.advice import AdviceFormat
 from quorate.engine.plan import Plan
 from quorate.engine.undeletion import Reversion, RevertedItems, UndeletedObjects, Untouched
-from quorate.undelete.runbook import UNCHANGED, get_source_revision
+from quorate.undelete.runbook import get_source_revision
 from worker.service.answer import ABSENT, to_json_value
 from worker.service.json.plans import PlanAnswer, build_dry_run_plan
 from worker.service.json.results import ChangeAnswer, format_mending_commands
@@ -94,7 +94,7 @@ class UndeleteAnswer(ChangeAnswer, heading="quorate undelete"):
         )
         fields = to_json_value(objects)
         format_mending_commands(fields["lost"], format_advice)
-        self.update(**fields, outcome=UNCHANGED, error=None)
+        self.end_unchanged(**fields)
 
 
 class RevertAnswer(ChangeAnswer, heading="quorate revert"):
