@@ -192,7 +192,10 @@ def test_bad_backup_drill_uses_previous_backup(drilled: QuorateCli) -> None:
 @pytest.mark.parametrize("act", ["timers.target.wants", "systemctl stop etcd.service"])
 def test_drill_continues_after_daemon_death(drilled: QuorateCli, tmp_path: Path, act: str) -> None:
     before, known = read_all_traces(drilled), list_drill_operations(drilled)
-    with start_drill(drilled, write_short_scenario(tmp_path), drilled.cluster) as waiting:
+    file = Path(write_short_scenario(tmp_path))
+    # The probe does not run until the daemon is back. If that takes longer than this limit, the check is unknown.
+    file.write_text(file.read_text().replace("at_most: 10s", "at_most: 2m"))
+    with start_drill(drilled, str(file), drilled.cluster) as waiting:
         wait_until(lambda: acted(drilled, known, act))
         drilled.kill("daemon")
         wait_until(lambda: drilled.run("up", "--detach").returncode == 0, poll_s=0.5)
