@@ -53,6 +53,7 @@ from quorate.undelete.obstacles import describe_rejection
 
 NAMESPACES = "/apis/coordination.k8s.io/v1/namespaces"
 LEASES = f"{NAMESPACES}/kube-system/leases"
+LEASE_WRITE_TRIES = 3
 SECRETS = "/api/v1/secrets?limit=500"
 SECRETS_FIRST_PAGE = "/api/v1/secrets?limit=1"
 KUBEADM_CONFIG, KUBEADM_KEY = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config", "ClusterConfiguration"
@@ -148,16 +149,16 @@ class KubeApi:
         return str(said).removeprefix("v")
 
     def write_lease(self, name: str, holder: str) -> None:
+        """Try again after a conflict, because a drill's probe and the drill's recovery write the same lease."""
         now = format_lease_time()
         spec = {"holderIdentity": holder, "renewTime": now, "acquireTime": now, "leaseDurationSeconds": 60}
-        there = self._get(name)
-        lease = there or {
-            "apiVersion": "coordination.k8s.io/v1",
-            "kind": "Lease",
-            "metadata": {"name": name, "namespace": "kube-system"},
-        }
-        lease["spec"] = spec
-        self._call("PUT" if there else "POST", f"{LEASES}/{name}" if there else LEASES, lease)
+        metadata = {"name": name, "namespace": "kube-system"}
+        for tries_left in reversed(range(LEASE_WRITE_TRIES)):
+            there = self._get(name)
+            lease = there or {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
+            method, path = ("PUT", f"{LEASES}/{name}") if there else ("POST", LEASES)
+            if self._call(method, path, lease | {"spec": spec}, fine=409 if tries_left else 0) is not None:
+                return
 
     def nodes(self, *, cached: bool = False) -> tuple[KubeNode, ...]:
         listed = (self._call("GET", f"{NODES}?resourceVersion=0" if cached else NODES) or {}).get("items", [])
