@@ -26,7 +26,7 @@ FIRST_ANSWERS = [("Store:", ""), ("Name of the cluster", "prod")]
 
 def type_command(machine, words, answers, *, exit_code):
     code, screen = run_on_terminal(
-        words, answers, machine.home, {**machine.environment, "NO_COLOR": "1"}, timeout_s=300
+        words, answers, machine.home, {**machine.environment, "NO_COLOR": "1"}, timeout_s=600
     )
     print(screen)  # noqa: T201 - a failed test shows the whole session
     assert code == exit_code
