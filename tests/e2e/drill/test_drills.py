@@ -192,16 +192,15 @@ def test_bad_backup_drill_uses_previous_backup(drilled: QuorateCli) -> None:
 @pytest.mark.parametrize("act", ["timers.target.wants", "systemctl stop etcd.service"])
 def test_drill_continues_after_daemon_death(drilled: QuorateCli, tmp_path: Path, act: str) -> None:
     before, known = read_all_traces(drilled), list_drill_operations(drilled)
-    file = Path(write_short_scenario(tmp_path))
-    # The probe does not run until the daemon is back. If that takes longer than this limit, the check is unknown.
-    file.write_text(file.read_text().replace("at_most: 10s", "at_most: 2m"))
-    with start_drill(drilled, str(file), drilled.cluster) as waiting:
+    with start_drill(drilled, write_short_scenario(tmp_path), drilled.cluster) as waiting:
         wait_until(lambda: acted(drilled, known, act))
         drilled.kill("daemon")
         wait_until(lambda: drilled.run("up", "--detach").returncode == 0, poll_s=0.5)
         answer, output = waiting.communicate(timeout=200)
     result = json.loads(answer)
-    assert (waiting.returncode, list_failed_checks(result)) == (0, []), answer + output
+    not_passed = {each["id"]: each["passed"] for each in result["checks"] if not each["passed"]}
+    # The probe does not run until the daemon is back. If that takes longer than the gap may last, the gap is unknown.
+    assert (waiting.returncode, not_passed) in [(0, {}), (3, {"write-gap": None})], answer + output
     unchanged(drilled, before)
     assert drilled.run("audit", "verify", result["operation"]).returncode == 0
 

@@ -114,7 +114,8 @@ def test_deleted_namespace_comes_back_from_newest_backup_that_has_it(shop: Quora
 
     again = undelete(shop, *SHOP, exit_code=3)
     assert [each["subject"] for each in again["lost"]] == ["configmap/cache"]
-    assert (again["outcome"], again["created"], again["findings"]) == ("unchanged", [], [])
+    assert again["outcome"] == "unchanged"
+    assert again["created"] == again["findings"] == again["decisions"] == again["where"] == []
     assert get_object(shop, "configmap/cache")["data"] == {"size": "large"}
 
 
