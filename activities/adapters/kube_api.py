@@ -156,7 +156,7 @@ class KubeApi:
         for tries_left in reversed(range(LEASE_WRITE_TRIES)):
             there = self._get(name)
             lease = there or {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata}
-            method, path = ("PUT", f"{LEASES}/{name}") if there else ("POST", LEASES)
+            method, path = ("PUT", build_lease_path(name)) if there else ("POST", LEASES)
             if self._call(method, path, lease | {"spec": spec}, fine=409 if tries_left else 0) is not None:
                 return
 

@@ -3,11 +3,10 @@
 import base64
 import json
 import ssl
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +18,7 @@ from activities.adapters.local.local_secrets import LocalSecrets
 from deploy.lab.pki import Authority, create_authority
 from quorate.common.errors import Denied, Unreachable
 from quorate.kubernetes.kubeconfig import find_server_url, read_token_expiry
+from tests.support.http_server import serve_http
 
 
 @dataclass
@@ -60,15 +60,8 @@ def api_server(root: Path, name: str, host: str = "127.0.0.1") -> Iterator[ApiSe
     context.load_cert_chain(root / f"{name}.crt", root / f"{name}.key")
     context.verify_mode = ssl.CERT_OPTIONAL
     assert pair
-    http = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    http.socket = context.wrap_socket(http.socket, server_side=True)
-    threading.Thread(target=http.serve_forever, args=(0.05,), daemon=True).start()
-    there.url = f"https://127.0.0.1:{http.server_port}"
-    try:
+    with serve_http(Handler, tls=context) as there.url:
         yield there
-    finally:
-        http.shutdown()
-        http.server_close()
 
 
 @pytest.fixture

@@ -1,10 +1,9 @@
 """A store under a role: the keys of the inventory take it on, and what the store is asked bears the role's own."""
 
-import threading
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from typing import ClassVar
 
 import pytest
@@ -14,6 +13,7 @@ from activities.adapters.stores.s3_clients import S3Stores, choose_sts_endpoint
 from quorate.common.errors import Denied, QuorateError
 from quorate.inventory.stores import S3
 from tests.support.backup.s3_stores import KnownSecrets
+from tests.support.http_server import serve_http
 
 pytestmark = pytest.mark.slow
 
@@ -56,12 +56,8 @@ class Handler(BaseHTTPRequestHandler):
 @pytest.fixture
 def server() -> Iterator[tuple[str, type[Handler]]]:
     handler = type("Here", (Handler,), {"asked": [], "headers_seen": []})
-    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as made:
-        thread = threading.Thread(target=made.serve_forever, args=(0.05,))
-        thread.start()
-        yield f"http://127.0.0.1:{made.server_address[1]}", handler
-        made.shutdown()
-        thread.join()
+    with serve_http(handler) as url:
+        yield url, handler
 
 
 def settings(endpoint: str, **fields: str | None) -> S3:

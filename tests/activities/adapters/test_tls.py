@@ -2,8 +2,7 @@
 
 import re
 import subprocess
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from activities.adapters.tls import build_tls_context, open_memory_file
 from deploy.lab.spec import S3
 from quorate.common.errors import Denied, Unreachable
 from tests.support.backup.s3_stores import open_s3_store
+from tests.support.http_server import serve_http
 from tests.support.repository import ROOT
 
 CERTIFICATES = """key="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
@@ -37,11 +37,8 @@ def url(tmp_path, monkeypatch):
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.crt"))
     context = build_tls_context(is_server=True)
     context.load_cert_chain(tmp_path / "a.crt", tmp_path / "a.key")
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.socket = context.wrap_socket(server.socket, server_side=True)
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        yield f"https://127.0.0.1:{server.server_port}"
-        server.shutdown()
+    with serve_http(Handler, tls=context) as served:
+        yield served
 
 
 def test_authority_without_extensions_is_trusted_and_a_failed_redirect_names_its_host(url, tmp_path):

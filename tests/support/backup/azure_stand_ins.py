@@ -6,14 +6,15 @@ They answer as Microsoft's reference of the REST API says. They were never compa
 import base64
 import json
 import socket
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from email.message import Message
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, urlsplit
+
+from tests.support.http_server import serve_http
 
 PIECE_BYTES = 64 << 10
 
@@ -69,15 +70,10 @@ def serve_answers(
         def log_message(self, *_: object) -> None:
             return
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        if bytes_per_s:  # else the buffers of loopback take megabytes at once
-            server.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)
-            server.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, PIECE_BYTES)
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}", requests
-        finally:
-            server.shutdown()
+    # Without these, the buffers of loopback take megabytes at once.
+    narrow = [(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400), (socket.SOL_SOCKET, socket.SO_RCVBUF, PIECE_BYTES)]
+    with serve_http(Handler, socket_options=narrow if bytes_per_s else ()) as url:
+        yield url, requests
 
 
 def build_refusal(status: int, code: str, message: str = "Refused.") -> Answer:

@@ -8,9 +8,11 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from typing import ClassVar
 from urllib.parse import urlsplit
+
+from tests.support.http_server import serve_http
 
 HOP_HEADERS = {"connection", "keep-alive", "transfer-encoding"}
 
@@ -149,12 +151,5 @@ def run_fault_proxy(endpoint: str) -> Iterator[tuple[str, S3Traffic]]:
     """The endpoint that leads to the one behind, and what happens on the way."""
     made = S3Traffic()
     handler = type("Here", (FaultHandler,), {"behind": urlsplit(endpoint).netloc, "traffic": made})
-    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
-        server.daemon_threads = True
-        thread = threading.Thread(target=server.serve_forever, args=(0.05,))
-        thread.start()
-        try:
-            yield f"http://127.0.0.1:{server.server_address[1]}", made
-        finally:
-            server.shutdown()
-            thread.join()
+    with serve_http(handler) as url:
+        yield url, made

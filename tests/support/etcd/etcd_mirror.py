@@ -3,15 +3,15 @@
 import hashlib
 import platform
 import tarfile
-import threading
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from http.server import SimpleHTTPRequestHandler
 from pathlib import Path
 
 from deploy.lab.binaries import ETCD
 from quorate.etcd.published_release import PublishedArchive
+from tests.support.http_server import serve_http
 
 
 @dataclass
@@ -41,10 +41,5 @@ def serve_etcd_release(folder: Path, version: str, programs=("etcd", "etcdutl"))
         def log_message(self, *_):
             mirror.requested.append(Path(self.path).name)
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), partial(Handler, directory=folder)) as server:
-        mirror.url = f"http://127.0.0.1:{server.server_port}"
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        try:
-            yield mirror
-        finally:
-            server.shutdown()
+    with serve_http(partial(Handler, directory=folder)) as mirror.url:
+        yield mirror

@@ -1,12 +1,13 @@
 """A real HTTP server that writes down what it is told, and answers as it is bid."""
 
 import json
-import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from typing import Any
+
+from tests.support.http_server import serve_http
 
 
 @dataclass
@@ -40,12 +41,5 @@ def run_webhook_server() -> Iterator[WebhookServer]:
         def log_message(self, format: str, *args: Any) -> None:  # noqa: A002 - the library's name
             """Nothing: a URL is a secret."""
 
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    hook.url = f"http://127.0.0.1:{server.server_port}"
-    thread = threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True)
-    thread.start()
-    try:
+    with serve_http(Handler) as hook.url:
         yield hook
-    finally:
-        server.shutdown()
-        server.server_close()
