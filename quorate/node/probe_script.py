@@ -85,6 +85,7 @@ def _build_system_lines(probe: Probe) -> Iterator[str]:
     if probe.spaces:
         yield from (
             effective_flags.build_flags_script(probe.units) if probe.units or probe.pods else "",
+            static_pods.PODS_SCRIPT if probe.pods else "",  # again: one of these processes may be in a new pod
             static_pods.build_manifest_script(probe.pods),
             processes.build_runtime_script(probe.units),
         )
@@ -100,8 +101,6 @@ def _build_program_lines(probe: Probe) -> Iterator[str]:
         yield from (processes.build_program_script(UNIT_PROPERTIES), static_pods.IMAGES_SCRIPT)
     elif probe.running:
         yield processes.build_process_script()
-    if probe.pods and (probe.programs or probe.running):
-        yield static_pods.PODS_SCRIPT  # again: a container that has started since would seem to run in no pod
 
 
 def _build_diagnostics_lines(request: diagnostics.DiagnosticsRequest, configs: dict[str, str]) -> Iterator[str]:

@@ -37,12 +37,13 @@ UNREADABLE_FLAG_KEY = (
 )
 
 # Read the flags of every process, and of every unit without a process what systemd would give it.
+# The cgroup is read first, so that a process that ends meanwhile does not seem to run outside its unit or pod.
 _PATH = r"""awk '/^--?config-file$/{getline; print} /^--?config-file=/{sub(/^[^=]*=/,""); print}'"""
 _PROCESSES = rf"""
 for p in $(pidof {" ".join(CLUSTER_PROGRAMS)}); do
-  printf 'argv\t%s\t' "$p"; tr '\0' '\037' </proc/"$p"/cmdline; echo
   printf 'keeper\t%s\t%s\t%s\t%s\n' "$p" "$(readlink /proc/"$p"/exe)" "$(readlink /proc/"$p"/cwd)" \
     "$(tr '\n\t' '  ' </proc/"$p"/cgroup)"
+  printf 'argv\t%s\t' "$p"; tr '\0' '\037' </proc/"$p"/cmdline; echo
 done
 for p in $(pidof etcd); do
   printf 'account\t%s\t%s\n' "$p" "$(stat -c %u:%g /proc/"$p")"

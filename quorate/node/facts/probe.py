@@ -336,13 +336,13 @@ class ProcessFlags:
 
     @classmethod
     def of(cls, rows: list[list[str]]) -> ProcessFlags:
-        keepers = [r for r in rows if r[0] == "keeper" and len(r) == 5]
+        lines = {r[1]: r[2] for r in rows if r[0] == "argv" and len(r) == 3 and r[2]}  # empty if it has just ended
+        keepers = [r for r in rows if r[0] == "keeper" and len(r) == 5 and r[1] in lines]
         paths = {pid: program.removesuffix(" (deleted)") for _, pid, program, _, _ in keepers}
         return cls(
             argv={
-                r[1]: _with_path(tuple(r[2].rstrip("\x1f").split("\x1f")), paths.get(r[1], ""))
-                for r in rows
-                if r[0] == "argv" and len(r) == 3
+                pid: _with_path(tuple(line.rstrip("\x1f").split("\x1f")), paths.get(pid, ""))
+                for pid, line in lines.items()
             },
             cgroups={pid: cgroup for _, pid, _, _, cgroup in keepers},
             folders={pid: folder for _, pid, _, folder, _ in keepers},
@@ -384,11 +384,13 @@ class ProcessFlags:
             if not processes.parse_service_name(cgroup) and "kubepods" not in cgroup
         }
 
+    def is_in_pod(self, pid: str, pod: static_pods.PodState) -> bool:
+        return any(uid in self.cgroups.get(pid, "") for uid in pod.uids)
+
     def of_pod(self, pod: static_pods.PodState) -> str:
         """Return the pid of the etcd in a static pod, which a wrapper may have started; "" if it has none."""
-        inside = (pid for pid, cgroup in self.cgroups.items() if any(uid in cgroup for uid in pod.uids))
-        etcds = {pid for pid, argv in self.argv.items() if is_program(argv[0], (processes.ETCD_PROGRAM,))}
-        return next((pid for pid in inside if pid in etcds), "")
+        etcds = (pid for pid, argv in self.argv.items() if is_program(argv[0], (processes.ETCD_PROGRAM,)))
+        return next((pid for pid in etcds if self.is_in_pod(pid, pod)), "")
 
 
 def _with_path(argv: tuple[str, ...], program: str) -> tuple[str, ...]:
@@ -415,8 +417,10 @@ def _parse_pod(
     pid = process_flags.of_pod(pod) if static_pods.get_container_name(manifest) == processes.ETCD_PROGRAM else ""
     would = written.get(manifest)
     argv = process_flags.argv[pid] if pid else would.argv if would else ()
-    if argv[1:] and not pod.running and any(each[1:] == argv[1:] for each in process_flags.argv.values()):
-        pod = replace(pod, running=None)  # its process runs, in no pod that is known
+    alike = [other for other, words in process_flags.argv.items() if words[1:] == argv[1:]]
+    if argv[1:] and alike and not pod.running:
+        # It has lived only between the lists of pods, or it runs in no pod that is known.
+        pod = replace(pod, running=True if all(process_flags.is_in_pod(each, pod) for each in alike) else None)
     return UnitState(
         unit=manifest,
         load="loaded" if pod.there or pod.parked else "not-found",

@@ -287,13 +287,15 @@ def test_etcd_that_runs_in_no_known_pod_is_refused(flag: str, is_refused: bool) 
     assert bool(explain_unsupervised(cluster, "a", parse_probe_output(printed))) == is_refused
 
 
-def test_container_that_starts_during_a_survey_is_found_in_its_pod(tmp_path) -> None:
-    """The kubelet starts an etcd without a quorum again and again. Here `pidof` finds a new one."""
+@pytest.mark.parametrize("after_its_flags", ["", "rm -r proc/7"], ids=["it runs on", "it ends at once"])
+def test_container_that_starts_during_a_survey_is_found_in_its_pod(tmp_path, after_its_flags) -> None:
+    """The kubelet starts etcd after a boot, and again after each crash. Here it does so after the list of pods."""
     container = {"name": "etcd", "image": "etcd", "command": ["etcd", "--name=a"]}
     files = {
         ETCD.manifest: json.dumps({"kind": "Pod", "metadata": {"name": "etcd"}, "spec": {"containers": [container]}}),
         f"/var/log/pods/kube-system_{POD.name}_{POD.uid}/etcd/0.log": "",
         "/proc/uptime": "1 1",
+        "/new/6/cgroup": f"0::/kubepods/burstable/pod{POD.uid}/sandbox\n",
         "/new/7/cgroup": f"0::/kubepods/burstable/pod{POD.uid}/1\n",
         "/new/7/comm": "etcd\n",
         "/new/7/cmdline": "etcd\0--name=a\0",
@@ -301,12 +303,20 @@ def test_container_that_starts_during_a_survey_is_found_in_its_pod(tmp_path) -> 
     for path, text in files.items():
         (file := tmp_path / path.lstrip("/")).parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
-    stubs = "pidof() { case $* in *etcd*) cp -r new/7 proc; echo 7;; *) false;; esac; }; systemctl() { :; }\n"
-    script = stubs + build_probe_script(Probe(pods=(ETCD.manifest,), programs=True))
+    stubs = f"""systemctl() {{ :; }}; ctr() {{ :; }}
+pidof() {{ case $* in "etcd "*) cp -r new/* proc; echo 7;; etcd) {after_its_flags};; *) false;; esac; }}
+"""
+    script = stubs + build_probe_script(Probe(pods=(ETCD.manifest,), spaces=(".",)))
     script = script.replace("/proc/", "./proc/").replace("/var/", "./var/").replace("/etc/kube", "./etc/kube")
     printed = subprocess.run(["sh", "-c", script], cwd=tmp_path, capture_output=True, text=True, check=True).stdout
     pod = parse_probe_output(printed.replace("./etc/kube", "/etc/kube")).units[ETCD.manifest]
     assert (pod.state, pod.argv) == ("active", ("etcd", "--name=a"))
+
+
+def test_etcd_that_ends_while_it_is_read_does_not_count_as_one_without_flags() -> None:
+    process = f"keeper\t7\t/usr/local/bin/etcd\t/\t0::/kubepods/pod{POD.uid}/1\nargv\t7\t\n"
+    node = parse_probe_output(f"pod\t{ETCD.manifest}\tthere\t\n{format_pods(POD)}\n{process}")
+    assert node.units[ETCD.manifest].argv == ()
 
 
 def test_fenced_manifest_is_beside_kubelet_directory() -> None:
