@@ -167,7 +167,7 @@ def test_cancelled_restore_puts_back_etcd_server_lists_and_removes_tools(
     run_on_node(whole.lab, f"mv {TOOL} {TOOL}.away")
     try:
         before = [(read_node(whole, node), asked(whole, number)) for number, node in enumerate(staying)]
-        cancel_during_step(whole, "unlist", staying[0], "sed", "-i *", *without)
+        cancel_during_step(whole, "unlist", staying[0], "cp", "-aL *", *without)
         assert all(is_api_server_ready(whole, number) for number, _ in enumerate(staying))
         assert [(read_node(whole, node), asked(whole, number)) for number, node in enumerate(staying)] == before
     finally:

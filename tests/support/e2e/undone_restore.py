@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 from zlib import crc32
 
 from deploy.lab.lab import Node
@@ -51,11 +50,7 @@ def cancel_during_step(product: QuorateCli, step: str, node: Node, program: str,
     with product.begin_restore(*more) as waiting:
         with slow_command(product, node, program, words):
             operation = wait_for_operation(product, waiting)
-            wait_until(
-                lambda: any(
-                    program in each.get("argv", ()) for each in list_acts_of_step(product, operation, step, node)
-                )
-            )
+            wait_until(lambda: program in list_words_of_step(product, operation, step, node))
             product.json("cancel", operation)
         code, result = wait_for_result(waiting)
     assert (code, result["outcome"], result["error"]["kind"]) == (9, "undone", "cancelled"), result
@@ -65,5 +60,7 @@ def cancel_during_step(product: QuorateCli, step: str, node: Node, program: str,
     assert product.run("audit", "verify", operation).returncode == 0
 
 
-def list_acts_of_step(product: QuorateCli, operation: str, step: str, node: Node) -> list[dict[str, Any]]:
-    return [each for each in product.trail(operation) if (each.get("step"), each.get("place")) == (step, node.name)]
+def list_words_of_step(product: QuorateCli, operation: str, step: str, node: Node) -> list[str]:
+    """List the words of the commands that the step has begun on this node, with those of their scripts."""
+    acts = (each for each in product.trail(operation) if (each.get("step"), each.get("place")) == (step, node.name))
+    return [word for act in acts for argument in act.get("argv", ()) for word in argument.split()]
