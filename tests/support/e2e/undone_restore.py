@@ -10,11 +10,12 @@ from tests.support.e2e.running_operations import wait_for_operation, wait_for_re
 from tests.support.waiting import wait_until
 
 # Units, manifests and what they read, byte by byte; of data, records and programs the names; every rule.
+# The empty directory of a unit's drop-ins may stay.
 READ_NODE = r"""
 folders=$(ls -d /etc/systemd /etc/kubernetes /etc/etcd /usr/lib/systemd/system 2>/dev/null)
 find $folders -type f -printf '%p %u:%g %m %t\n' | sort
 find $folders -type f -print0 | xargs -0 sha256sum | sort -k 2
-find $folders /usr/local \( -type d -o -type l \) ! -path /etc/systemd/system/etcd.service.d | sort
+find $folders /usr/local \( -type d -o -type l \) ! -path '/etc/systemd/system/*.service.d' | sort
 ls -d /var/lib/etcd* /var/lib/etcd/* /usr/local/bin/*
 find /var/lib/quorate* -type f ! -name plan.json ! -name released ! -name lock 2>/dev/null | sort
 nft list ruleset inet; mount | grep quorate || true
