@@ -15,7 +15,7 @@ from deploy.lab.lab import Lab, digest, load, node_exec, wreck
 from quorate.backup.catalogue import load_manifests
 from tests.support.backup.s3_stores import open_s3_store
 from tests.support.cli.terminal_session import run_on_terminal
-from tests.support.e2e.etcd_keys import etcdctl_argv
+from tests.support.e2e.etcd_keys import put_key
 from tests.support.e2e.labs import run_lab
 from tests.support.e2e.logging_sudo import record_sudo
 from tests.support.e2e.new_machine import NewMachine, set_up_machine
@@ -261,7 +261,7 @@ def test_secrets_reach_the_log_of_sudo_and_an_unencrypted_store_only_with_consen
 def test_file_on_a_node_and_kept_data_are_restored_behind_a_logging_sudo(machine: NewMachine, store: str) -> None:
     lab, node = machine.lab, machine.lab.nodes[0]
     key = "/only-in-the-database"  # the name of a bucket is also in etcdutl, which the daemon copies through sudo
-    assert node_exec(lab, node.name, etcdctl_argv("put", key, "1"))[0] == 0
+    put_key(machine.cli, key)
     backup = protect(machine, store)
     machine.type(f"quorate snapshots pull {backup} saved.db")
     subprocess.run(["docker", "cp", machine.home / "saved.db", f"{node.container}:/root/saved.db"], check=True)
