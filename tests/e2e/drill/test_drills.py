@@ -14,6 +14,7 @@ from tests.support.e2e.drills import (
     drop_claims,
     list_drill_operations,
     list_failed_checks,
+    map_checks_not_passed,
     read_all_traces,
     run_operator_absent_drill,
     start_drill,
@@ -198,7 +199,7 @@ def test_drill_continues_after_daemon_death(drilled: QuorateCli, tmp_path: Path,
         wait_until(lambda: drilled.run("up", "--detach").returncode == 0, poll_s=0.5)
         answer, output = waiting.communicate(timeout=200)
     result = json.loads(answer)
-    not_passed = {each["id"]: each["passed"] for each in result["checks"] if not each["passed"]}
+    not_passed = map_checks_not_passed(result)
     # The probe does not run until the daemon is back. If that takes longer than the gap may last, the gap is unknown.
     assert (waiting.returncode, not_passed) in [(0, {}), (3, {"write-gap": None})], answer + output
     unchanged(drilled, before)

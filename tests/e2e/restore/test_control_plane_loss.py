@@ -16,6 +16,7 @@ from tests.support.e2e.drills import (
     drop_claims,
     list_drill_operations,
     list_failed_checks,
+    map_checks_not_passed,
     read_all_traces,
     start_drill,
 )
@@ -190,7 +191,7 @@ def test_control_plane_drill_continues_after_daemon_death(whole: QuorateCli, act
         answer, output = waiting.communicate(timeout=300)
     result = json.loads(answer)
     # The probe has stopped with the daemon, for longer than the gaps that the scenario allows.
-    not_passed = {each["id"]: each["passed"] for each in result["checks"] if not each["passed"]}
+    not_passed = map_checks_not_passed(result)
     assert (waiting.returncode, not_passed) == (3, {"write-gap": None, "read-gap": None}), answer + output
     assert (state(whole), hidden(whole), own(read_all_traces(whole))) == (before, [], lines)
 

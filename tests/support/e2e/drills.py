@@ -84,6 +84,11 @@ def list_failed_checks(result: dict[str, Any]) -> list[str]:
     return [f"{each['id']}: {each['observed']}" for each in result["checks"] if each["passed"] is not True]
 
 
+def map_checks_not_passed(result: dict[str, Any]) -> dict[str, bool | None]:
+    """Map the id of each such check to False, or to None if its result is unknown."""
+    return {each["id"]: each["passed"] for each in result["checks"] if not each["passed"]}
+
+
 def drop_claims(lines: list[str]) -> list[str]:
     return [line for line in lines if "/var/lib/quorate/" not in line]
 
