@@ -30,7 +30,9 @@ def describe_failures(runbook: Runbook, steps: Sequence[Step]) -> Iterator[str]:
     def list_numbers(is_wanted: Callable[[Step], object]) -> list[int]:
         return [number for number, step in enumerate(steps, 1) if is_wanted(step)]
 
-    undone, committing = list_numbers(lambda step: step.undo), list_numbers(lambda step: step.commits)
+    admission = min(list_numbers(lambda step: step.admits), default=len(steps) + 1)  # no rollback follows it
+    undone = [number for number in list_numbers(lambda step: step.undo) if number < admission]
+    committing = list_numbers(lambda step: step.commits)
     if runbook.is_rolling:  # its planner repeats steps for each member, and moves that point
         yield f"The plan marks its point of no return. Before it, Quorate can undo {format_steps(undone, 'and')}."
     else:
