@@ -183,12 +183,16 @@ def test_latest_operation_is_newest_finished_one(tmp_path: Path) -> None:
     assert find_last_ended(tmp_path) == names[1]
 
 
-@pytest.mark.parametrize(("after_s", "kind"), [(5, "drill"), (61, "prove")])
-def test_latest_operation_is_the_drill_and_not_one_that_began_during_it(tmp_path, after_s, kind) -> None:
-    for name in (operation("drill"), operation("prove", after_s)):
+@pytest.mark.parametrize(
+    ("later", "latest"),
+    [([("backup", 20)], "drill"), ([("backup", 61)], "backup"), ([("thaw", 10), ("backup", 20)], "thaw")],
+)
+def test_drill_hides_from_latest_only_its_own_operations_and_routine_runs(tmp_path, later, latest) -> None:
+    own = operation("restore", 30)
+    for name in (operation("drill"), own, *(operation(*each) for each in later)):
         (tmp_path / name).mkdir()
-        (tmp_path / name / "outcome.json").write_text('{"duration_s": 60}')
-    assert find_last_ended(tmp_path).startswith(kind)
+        (tmp_path / name / "outcome.json").write_text(json.dumps({"duration_s": 60, "operations": [own]}))
+    assert find_last_ended(tmp_path).startswith(latest)
 
 
 @pytest.mark.parametrize(

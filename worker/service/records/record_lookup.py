@@ -112,24 +112,31 @@ def describe_damage(record: OperationRecord) -> str:
 def find_last_ended(root: Path, is_wanted: Callable[[dict[str, Any]], bool] = lambda _: True) -> str:
     """Return the newest closed operation whose outcome is wanted, else the newest of all.
 
-    A drill counts as newer than the operations that began while it ran, such as its own.
+    A drill counts as newer than its own operations, and than the routine runs that began while it ran.
     """
     names = [path.name for path in root.iterdir() if is_directory(path)] if is_directory(root) else []
     if not names:
         raise BadInput("no operation is on record here", next=advise("operations ls"))
     newest_first = sorted(names, key=lambda name: name.rpartition("-")[2], reverse=True)
+    drill = next((name for name in newest_first if get_operation_abilities(name).runs_scenario), None)
+    drill_outcome = (drill and read_last_outcome(root / drill)) or {}
     ended_names = (
         name
         for name in newest_first
-        if (outcome := read_last_outcome(root / name)) is not None and is_wanted(outcome)
+        if not (drill and is_hidden_by_drill(name, drill=drill, outcome=drill_outcome))
+        and (outcome := read_last_outcome(root / name)) is not None
+        and is_wanted(outcome)
     )
-    newest = next(ended_names, newest_first[0])
-    drill = next((name for name in newest_first if get_operation_abilities(name).runs_scenario), newest)
-    duration_s = (read_last_outcome(root / drill) or {}).get("duration_s")
+    return next(ended_names, newest_first[0])
+
+
+def is_hidden_by_drill(operation: str, *, drill: str, outcome: dict[str, Any]) -> bool:
+    """Tell whether the drill has carried out the operation, or it is a routine run that began meanwhile."""
+    duration_s = outcome.get("duration_s")
     with suppress(ValueError):  # a name without a ULID
-        if duration_s and parse_operation_time(newest) <= parse_operation_time(drill) + duration_s:
-            return drill
-    return newest
+        if duration_s and is_routine_before(operation, parse_operation_time(drill) + duration_s):
+            return parse_operation_time(operation) >= parse_operation_time(drill)
+    return operation in outcome.get("operations", ())
 
 
 def read_last_outcome(directory: Path) -> dict[str, Any] | None:
