@@ -80,7 +80,7 @@ def test_node_with_a_broken_firewall_is_named_and_does_not_hold_the_restore(mach
     restore = f"quorate restore prod --without {gone.name} --powered-off {gone.name}=test {HEALTHY}"
     plan = " ".join(machine.type(f"{restore} --dry-run").said.split())
     assert f"systemd cannot load a firewall rule on {broken.name}" in plan
-    assert f"on every other node except {broken.name}" in plan
+    assert f"on {sound.name}, but can reach {broken.name}" in plan
     result = machine.read_json(f"{restore} --confirm prod")
     assert f"on {sound.name}, but can reach {broken.name}" in str(result["findings"])
     assert gone.address in run_on_node(machine.lab, "nft list ruleset", 1)
