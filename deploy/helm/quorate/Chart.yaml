@@ -5,5 +5,5 @@ description: >-
   protects: when that cluster is down, Quorate cannot be started or reached there.
 type: application
 version: 0.1.0
-appVersion: "0.6.0.dev0"
+appVersion: "0.6.0"
 keywords: [etcd, backup, disaster-recovery]
