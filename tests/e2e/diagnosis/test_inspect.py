@@ -54,18 +54,19 @@ def test_inspect_shows_other_nodes_when_one_hangs(whole: QuorateCli) -> None:
 def test_inspect_answers_in_time_with_two_dead_nodes(whole: QuorateCli) -> None:
     """Where others have the machine too a start alone may take that long, and silence adds no more than its share."""
     wait_until_healthy(whole)
-    healthy_s = min(timed(whole, 0) for _ in range(3))
+    healthy_s = min(time_inspect(whole) for _ in range(3))
     with hanging(whole.lab, 1, 2):
-        dead_s = min(timed(whole, 3) for _ in range(3))
+        dead_s = min(time_inspect(whole) for _ in range(3))
         first, *_ = whole.json("inspect", whole.cluster, exit_code=3)["findings"]
     assert first["id"] == "majority-unreachable"
     assert dead_s <= max(DEAD_S, healthy_s + SILENCE_S)
     wait_until_healthy(whole)
 
 
-def timed(quorate: QuorateCli, exit_code: int) -> float:
+def time_inspect(quorate: QuorateCli) -> float:
+    """A controller that has lost its lease while its node hung ends some seconds later, so findings may appear."""
     began = time.monotonic()
-    assert quorate.run("inspect", quorate.cluster).returncode == exit_code
+    assert quorate.run("inspect", quorate.cluster).returncode in {0, 3}
     return time.monotonic() - began
 
 
