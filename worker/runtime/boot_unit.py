@@ -144,7 +144,7 @@ class BootUnit:
         for each in (path, *path.parents, *path.resolve().parents):
             if each.is_relative_to(self.root) and os.access(each, os.F_OK):
                 status = each.stat()
-                open_bits = stat.S_IWOTH | (0 if status.st_gid == self.account.pw_gid else stat.S_IWGRP)
+                open_bits = stat.S_IWOTH | (0 if status.st_gid in {0, self.account.pw_gid} else stat.S_IWGRP)
                 if status.st_uid not in {0, self.account.pw_uid} or status.st_mode & open_bits:
                     return each
         return None

@@ -2,6 +2,7 @@
 
 import os
 import pwd
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -68,6 +69,17 @@ def test_unsafe_path_gets_no_unit(tmp_path: Path, folder: str, mode: int, reason
     (tmp_path / folder).parent.chmod(mode)
     install(unit)
     assert (list(tmp_path.rglob("*.service")), reason in unit.explain_gap(PROGRAM)) == ([], True)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to any group")
+@pytest.mark.parametrize(("gid", "is_safe"), [(0, True), (1000, True), (1001, False)])
+def test_only_the_groups_of_root_and_of_the_account_may_write_to_the_program(tmp_path, gid, is_safe):
+    unit = replace(build_unit(tmp_path), account=pwd.struct_passwd(("kim", "x", 1000, 1000, "", "/home/kim", "")))
+    program = tmp_path / "python"
+    program.touch()
+    os.chown(program, 0, gid)
+    program.chmod(0o775)
+    assert ("another account" not in unit.explain_gap(str(program))) == is_safe
 
 
 def test_account_without_lingering_is_told_the_command(tmp_path: Path) -> None:
