@@ -66,6 +66,7 @@ def test_tool_of_the_store_runs_if_it_is_signed_or_a_person_says_so(quorate: Quo
         quorate.down()
         key.unlink()
         quorate.up()
+        quorate.backup()  # the earlier ones no longer count
         assert [gate["id"] for gate in quorate.restore(*HEALTHY, exit_code=4)["refusals"]] == ["tool-unsigned"]
         assert quorate.restore(*work.override("quorum-healthy", "tool-unsigned"))["outcome"] == "restored"
     finally:
