@@ -169,7 +169,7 @@ def test_only_backups_signed_by_trusted_key_are_restored(sealed: QuorateCli) -> 
 @pytest.mark.long
 def test_backup_killed_during_read_back_and_bundle_is_completed(sealed: QuorateCli) -> None:
     made, known = sealed.lab, list_backup_operations(sealed)
-    load(made, 64)  # takes longer to read back than one node to be asked
+    load(made, 256)  # takes longer to read back than one node to be asked
     before = find_stored_objects(made, "manifest.json")
     running = start_backup(sealed)
     wait_until(lambda: has_begun_act(sealed, known, "systemctl show"), 60, 0.005)
@@ -181,7 +181,7 @@ def test_backup_killed_during_read_back_and_bundle_is_completed(sealed: QuorateC
     assert (running.returncode, result["outcome"]) == (0, "verified"), out + err
     trail = sealed.trail(result["operation"])
     tried = {(each["step"], each["attempt"]) for each in trail if each["event"] == "intent"}
-    assert {("read-back", 2), ("bundle", 2)} <= tried
+    assert {("read-back", 2), ("bundle", 2)} <= tried, sorted(tried)
     (written,) = find_stored_objects(made, "manifest.json") - before
     kept = json.loads(written.read_text())
     assert kept["operation"] == result["operation"]
