@@ -47,7 +47,7 @@ def test_maintain_removes_old_revisions_near_the_quota(single: QuorateCli) -> No
             etcd.put("large", bytes(1 << 19))
     (quota,) = single.json("inspect", single.cluster, exit_code=3)["findings"]
     assert "old revisions" in quota["evidence"]
-    assert quota["next"].endswith(f"maintain {single.cluster}")
+    assert f"maintain {single.cluster} --override-gate single-member" in quota["next"]
     single.json("maintain", single.cluster, "--confirm", single.cluster, *override("single-member"))
     (member,) = single.json("inspect", single.cluster)["members"]
     assert member["db_bytes"] < 8 << 20
