@@ -92,11 +92,13 @@ def test_daemon_without_schedule_starts_a_verification_after_a_day(tmp_path: Pat
         product = install(tmp_path, etcd.first.target.url)
         records = product.state / "operations"
         old_backup = records / format_operation_id("backup", int(time.time() - 2 * 86400) * 1000, 1)
-        product.state.mkdir(mode=0o700)
-        old_backup.mkdir(parents=True)
-        (old_backup / "cluster").write_text("demo")
-        (old_backup / "outcome.json").write_text('{"outcome": "verified"}')
         try:
+            product.up()
+            product.backup()
+            product.down()
+            old_backup.mkdir()
+            (old_backup / "cluster").write_text("demo")
+            (old_backup / "outcome.json").write_text('{"outcome": "verified"}')
             product.up()
             wait_until(lambda: any(records.glob("verify-*/outcome.json")), deadline_s=240, poll_s=0.5)
         finally:
