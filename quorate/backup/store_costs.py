@@ -50,7 +50,7 @@ MERGE = f"a merge of {MERGE_SEGMENTS} segments"
 MERGED_BATCH = f"each further {MERGE_BATCH} segments of a merge"
 
 COUNTS_BY_JOB = {
-    BACKUP: JobCounts(writes=4, listings=4, reads=1, uploads=1, downloads=1, backup_listings=1),
+    BACKUP: JobCounts(writes=4, listings=5, reads=1, uploads=1, downloads=1, backup_listings=1),
     PROOF: JobCounts(writes=3, listings=10, reads=2, downloads=1, backup_listings=3, log_listings=1, record_passes=1),
     VERIFICATION: JobCounts(writes=1, listings=1, reads=1, downloads=1),
     PRUNE: JobCounts(writes=3, listings=23, reads=3, deletions=3, backup_listings=4, log_listings=2, record_passes=2),
