@@ -151,13 +151,13 @@ def test_claim_is_not_created_for_a_rescued_volume_that_is_deleted_after_the_pla
     assert team.kubectl("get pvc -o name") == ""
 
 
-def test_plan_of_a_stateful_set_alone_names_its_missing_claim(team: Team) -> None:
+def test_plan_of_a_stateful_set_brings_its_missing_claim(team: Team) -> None:
     team.kubectl("apply -f -", DATABASE.replace("NAME", team.namespace))
     recreation = team.back_up("statefulset/db")
     team.kubectl("delete statefulset/db pvc/data-db-0")
     undeletion, untouched, _ = team.connect().compare(UndeleteChoice(team.namespace), recreation)
-    assert list(map(str, undeletion.creates)) == ["statefulset.apps/db"]
-    assert [each.subject for each in untouched.lost] == ["the data of persistentvolumeclaim/data-db-0"]
+    assert list(map(str, undeletion.creates)) == ["persistentvolumeclaim/data-db-0", "statefulset.apps/db"]
+    assert untouched.lost == ()
 
 
 def test_object_that_appears_after_the_plan_is_not_overwritten(team: Team) -> None:
