@@ -498,12 +498,16 @@ def describe_v2_loss(aim: RestoreContext) -> Iterator[str]:
 
 
 def compute_restore_bump(aim: RestoreContext) -> int:
-    """Return by how much the restore tool raises the revision. Of a member's data, only a lower bound is known."""
+    """Return by how much the restore tool raises the revision. Of a member's data, only a lower bound is known.
+
+    A larger amount is as safe, so a plan that was shown keeps its amount while that is enough.
+    """
     if list_old_tools(aim.settings, aim.seen):
         return 0
     origin = aim.origin
     revision = find_lowest_revision(origin, aim.seen) if isinstance(origin, MemberHoldings) else origin.revision
-    return compute_revision_bump(revision, aim.seen.high_water())
+    shown = aim.request.shown
+    return max(compute_revision_bump(revision, aim.seen.high_water()), shown.bump if shown else 0)
 
 
 def describe_restore_costs(aim: RestoreContext, now: float) -> Iterator[str]:

@@ -144,3 +144,29 @@ def test_running_restore_from_a_member_ends_after_the_upgrade(released, present)
     assert present.json("audit", "verify", operation)["sealed"]
     write_logged(present, "default", "after-the-restore")
     run_on_node(lab, f"mv {TOOL}.real {TOOL}")
+
+
+def test_waiting_restore_of_a_restored_cluster_is_approved_after_the_upgrade(released, present):
+    """The release raises the revision of such a cluster further than this version would."""
+    lab = released.lab
+    source = ("--from-member", lab.nodes[2].name)
+    wreck(lab, "quorum-loss")
+    released.restore(*source)
+    write_logged(released, "default", "between-the-losses")
+    inventory = released.config.read_text()
+    write_fields(released, {"clusters": {lab.name: {"approval": {"approvers": ["kim"]}}}})
+    try:
+        switch_daemon(released, released)
+        wreck(lab, "quorum-loss")
+        operation = released.begin("restore", lab.name, *source, "--as", "ada")
+        wait_until(lambda: "--digest" in released.run("operations", "ls").stdout, WAIT_S, 0.5)
+        digest = released.json("operations", "show", operation)["digest"]
+
+        switch_daemon(released, present)
+        present.json("approve", operation, "--digest", digest, "--as", "kim")
+
+        assert present.json("watch", operation)["outcome"] == "restored"
+    finally:
+        released.config.write_text(inventory)
+        present.reload()
+    assert "between-the-losses" in list_config_maps(present, "default")

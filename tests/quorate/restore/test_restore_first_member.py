@@ -303,3 +303,9 @@ def test_member_of_a_restored_cluster_is_raised_only_as_far_as_needed(
         clock={"c1": 3_000_000_044},
     )
     assert lost.plan_one_first(state).chosen.bump == bump
+
+
+@pytest.mark.parametrize(("shown_bump", "bump"), [(1_030_000_000, 1_030_000_000), (10, 1_000_000_000)])
+def test_shown_plan_keeps_its_raise_while_that_is_enough(lost: LostQuorum, shown_bump: int, bump: int) -> None:
+    shown = replace(lost.plan_usual_way().chosen, bump=shown_bump)
+    assert lost.plan_usual_way(shown=shown).chosen.bump == bump
