@@ -158,7 +158,7 @@ def test_failing_step_shows_attempt_last_error_and_next_try() -> None:
 
 def test_drill_shows_approval_awaited_by_its_restore() -> None:
     restore, drill = operation("restore", 60), operation("drill")
-    hold = Hold(1, "verify-api", "cluster: not ready", (HoldChoice.RETRY, HoldChoice.ABORT))
+    hold = Hold(1, "verify-api", "cluster: not ready\nits output", (HoldChoice.RETRY, HoldChoice.ABORT))
     status = running(drill, child=running(restore, hold=hold))
     (listed,) = build_operation_rows((), [status.run], [status])
     row = listed.to_json()

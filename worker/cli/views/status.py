@@ -169,7 +169,7 @@ def render_degraded_backup(cluster: ClusterSummary, style: ViewStyle) -> str:
     newest = cluster.store.newest
     if newest is None or newest.outcome != "degraded":
         return ""
-    lines = [f"{cluster.name}: the newest backup is degraded. It is intact, but it is not fully verified."]
+    lines = [f"{cluster.name}: the newest backup is degraded. It can be restored, but it has findings."]
     lines += [f"  reason: {each}" for each in newest.findings]
     lines = [wrap_quoted_lines(line, style.columns) for line in lines]
     lines.append("  what that means: quorate page degraded")
