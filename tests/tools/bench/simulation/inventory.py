@@ -83,6 +83,7 @@ class InventoryWriter:
                 "every": f"{BACKUP_EVERY_S}s",
                 "recipients": list(make_recipients(self.home)),
                 "identities": [f"file:{self.home / OURS}"],
+                "bundle": {"ca_keys": True},
                 **({"schedule": "on"} if is_scheduled else {}),
             },
         }
