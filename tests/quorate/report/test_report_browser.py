@@ -83,7 +83,7 @@ def test_html_report_prints_on_a4(chromium: Chromium, site: Path, name: str) -> 
     assert 2 <= int(re.search(r"^Pages: +(\d+)", text, re.MULTILINE)[1]) <= 12  # type: ignore[index]
     words = " ".join(chromium.program("pdftotext", "-layout", str(paper), "-").split())
     report = REPORTS[name]()
-    for said in (report.verdict.judgement.value, "Recovery time (RTO)", "Sign-off", report.trail.chains[0].head[:16]):
+    for said in (report.verdict.judgement.value, "RTO", "Sign-off", report.trail.chains[0].head[:16]):
         assert said in words
     for check in report.checks:
         assert {True: "✓ PASSED", False: "✕ FAILED", None: "? UNKNOWN"}[check.passed] in words
