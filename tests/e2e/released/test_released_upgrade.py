@@ -101,6 +101,11 @@ def is_waiting_for_deletion(cli, operation):
     return "Wait until the deletion has ended" in progress.stdout + progress.stderr
 
 
+def find_awaited_digest(cli):
+    operations = cli.json("operations", "ls")["operations"]
+    return next((each["approval"]["digest"] for each in operations if each.get("approval")), "")
+
+
 def switch_daemon(old, new):
     assert old.run("down").returncode == 0
     new.up()
@@ -154,13 +159,13 @@ def test_waiting_restore_of_a_restored_cluster_is_approved_after_the_upgrade(rel
     released.restore(*source)
     write_logged(released, "default", "between-the-losses")
     inventory = released.config.read_text()
-    write_fields(released, {"clusters": {lab.name: {"approval": {"approvers": ["kim"]}}}})
+    write_fields(released, {"clusters": {lab.name: {"approval": {"people": 2}}}})
     try:
         switch_daemon(released, released)
         wreck(lab, "quorum-loss")
         operation = released.begin("restore", lab.name, *source, "--as", "ada")
-        wait_until(lambda: "--digest" in released.run("operations", "ls").stdout, WAIT_S, 0.5)
-        digest = released.json("operations", "show", operation)["digest"]
+        wait_until(lambda: bool(find_awaited_digest(released)), WAIT_S, 0.5)
+        digest = find_awaited_digest(released)
 
         switch_daemon(released, present)
         present.json("approve", operation, "--digest", digest, "--as", "kim")
