@@ -197,7 +197,7 @@ TEST_TIMES = (
     Figure("`make test-rest`, warm caches", "make-test-rest", "with warm caches"),
     Figure("`make test-rest`, new machine", "make-test-rest", "on a new machine"),
 )
-RUNS_WITH_FAULTS = ("robustness-runs-30", "year", "soak")
+RUNS_WITH_FAULTS = ("robustness-runs-100", "year", "soak")
 
 
 def list_performance_results() -> list[str]:
