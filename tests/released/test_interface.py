@@ -17,7 +17,8 @@ NEVER_ANSWERED = {
     for command in ("approve", "retry", "skip", "cancel")
     for name in ("attempt", "attempts", "choice", "host", "last_error", "next_attempt", "step", "waits_for")
 }
-# Each has an upgrade step in the changelog.
+# Each has an upgrade step in the changelog of 0.6.0.
+BEFORE_THE_CHANGES = VERSIONS[: VERSIONS.index("0.6.0")]
 ANNOUNCED_CHANGES = {
     "inventory": [
         ".clusters.*.backup.compare_mib: its default was 1024, is None",
@@ -42,7 +43,8 @@ def test_every_command_flag_and_default_of_a_release_still_works(version: str) -
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("kind", ["inventory", "scenario"])
 def test_every_setting_of_a_release_is_still_accepted(version: str, kind: str) -> None:
-    assert refused_settings(sample(version, "schemas")[kind], schemas()[kind]) == ANNOUNCED_CHANGES.get(kind, [])
+    announced = ANNOUNCED_CHANGES.get(kind, []) if version in BEFORE_THE_CHANGES else []
+    assert refused_settings(sample(version, "schemas")[kind], schemas()[kind]) == announced
 
 
 def test_metrics_of_a_release_keep_their_names_kinds_and_labels(version: str) -> None:
