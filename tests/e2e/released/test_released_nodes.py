@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Lab
-from deploy.lab.wreck import get_container, run_checked
+from deploy.lab.wreck import run_checked
 from tests.support.e2e.quorate_cli import QuorateCli, list_leftovers
 from tests.support.released.sample_files import (
     HOMES,
@@ -16,13 +16,12 @@ from tests.support.released.sample_files import (
     TLS,
     VERSIONS,
     kept_data,
-    rewrite_tar,
     unpack_home,
     unpack_nodes,
 )
+from tests.support.released.sample_nodes import LIVE, put_node_files
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
-LIVE = "/var/lib/etcd/default"
 OVERRIDE = ("--override-gate", "quorum-healthy", "--override-gate", "newcomer", "--reason", "a test")
 # What a freeze has done when it is over: every unit is stopped, and barred by a mark.
 FREEZE = """
@@ -74,9 +73,9 @@ def prod(whole_lab: Lab, changes: dict[str, str]) -> Iterator[QuorateCli]:
 
 def lay(product: QuorateCli, version: str, when: str, changes: dict[str, str]) -> None:
     """What the released version had on each node; the data that it had kept is a copy of today's."""
+    put_node_files(product.lab, version, when, changes)
     kept = kept_data(version, when)
-    for node, (name, files) in zip(product.lab.nodes, unpack_nodes(version, when).items(), strict=True):
-        get_container(product.lab, node).put_archive("/", rewrite_tar(files, changes))
+    for node, name in zip(product.lab.nodes, unpack_nodes(version, when), strict=True):
         for path in kept[name]:
             run_checked(product.lab, node, "cp", "-a", LIVE, path)
 

@@ -10,7 +10,6 @@ import pytest
 import yaml
 
 from deploy.lab.lab import Lab, LabSpec, down, up
-from deploy.lab.wreck import get_container
 from tests.support.e2e.quorate_cli import QuorateCli
 from tests.support.e2e.shop_namespace import kubectl
 from tests.support.released.sample_files import (
@@ -18,10 +17,9 @@ from tests.support.released.sample_files import (
     HOMES,
     SHOP_LAB,
     SHOP_VERSIONS,
-    rewrite_tar,
-    unpack_nodes,
     unpack_running_home,
 )
+from tests.support.released.sample_nodes import put_node_files
 
 pytestmark = [pytest.mark.lab, pytest.mark.long]
 
@@ -77,8 +75,7 @@ def test_restore_of_a_moment_is_adopted_and_stages_the_folded_snapshot_of_then(v
     with unpack_running_home(version, "shop", "restore") as home:
         rmtree(home / "state")  # only the store and the node are left
         (home / "folded").rename(home / "store/shop/folded")
-        files = rewrite_tar(unpack_nodes(version, "moment")["shop-1"], {HOMES["shop"]: str(home)})
-        get_container(lab, lab.nodes[0]).put_archive("/", files)
+        put_node_files(lab, version, "moment", {HOMES["shop"]: str(home)})
         with run_daemon_in(home, lab) as quorate:
             operation = quorate.json("adopt", "shop", exit_code=10)["operation"]
             quorate.json("retry", operation)
