@@ -93,7 +93,8 @@ def test_recorded_outcome_adds_no_line_of_its_own(cli: InProcessCli, fields: dic
 def test_reason_of_a_hold_adds_no_line() -> None:
     run = OperationRun("restore-1", "demo", "restore", "ann", "", "", 0.0, "running")
     (text,) = format_waiting(OperationStatus(run, hold=Hold(1, "fence", HOSTILE, ())), str)
-    assert text.split("\n")[0] == f"is held at step fence: {SHOWN}"
+    first_line, _choices = text.split("\n")
+    assert first_line == "is held at step fence: " + SHOWN.partition(r"\u000a")[0]
 
 
 @pytest.mark.parametrize("columns", [0, 80])
