@@ -141,6 +141,8 @@ class VerificationAnswer(ResultAnswer, heading="quorate snapshots verify"):
     """The ids of the backups that have proved the change log before them in this run."""
     quarantined: Sequence[str]
     """The ids of the backups that were found damaged."""
+    damage: Sequence[str]
+    """One text for each damage that nobody has accepted. It is the same in every run that finds that damage."""
     newest: str
     """The newest backup that counts after this run."""
     findings: Sequence[str]
