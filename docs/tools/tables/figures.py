@@ -78,9 +78,9 @@ COMPARISONS = {
         ),
         FROM_FAR_BACKUP,
         Figure(
-            "outage of the API in a restore, 700 MiB, kubeadm",
-            "bench-mib-700-control-plane-static-pods",
-            "outage of the API",
+            "lost quorum, from a survivor, through the API of kubeadm",
+            "bench-control-plane-static-pods-only-from-survivor-records-400000",
+            lost_quorum.FORCED.format(lost_quorum.FIRST_API_WRITE),
         ),
         Figure(
             "outage of the API in a restore, 100 MiB, K3s",
