@@ -127,13 +127,13 @@ class FirstMemberOperation(PlannedOperation):
             self.start_protection(plan)
         is_retried = bool(self.request.adopted and self.request.adopted.step == step.key)
         errors, outage = await self.attempt_step(plan, step, starts_voters=is_retried)
+        notes = self.notes  # they say that the cluster serves
         while errors:
             self.error = errors[0]
             self.start_protection(plan)
             offered = join_recovery.list_choices_without_quorum(is_retried=is_retried) if outage else choices
-            notes, self.notes = self.notes, [] if outage else self.notes  # they say that the cluster serves
+            self.notes = [] if outage else notes
             choice = await self.wait_for_choice(step, errors, offered, note)
-            self.notes = notes
             is_retried = choice is HoldChoice.RETRY
             if is_retried:
                 errors, outage = await self.attempt_step(plan, step, starts_voters=True)
@@ -146,6 +146,7 @@ class FirstMemberOperation(PlannedOperation):
                 outage = await self.check_quorum(plan, step)
             else:
                 return choice
+        self.notes = notes
         return None
 
     async def attempt_step(
@@ -160,7 +161,7 @@ class FirstMemberOperation(PlannedOperation):
         if not (errors := await self.run_everywhere(plan, step, step.verb)):
             return [], []
         outage = await self.check_quorum(plan, step)
-        return [*errors, *unstarted, *outage], outage
+        return [*outage, *errors, *unstarted], outage  # without a quorum, the step's own error is only an effect
 
     async def check_quorum(self, plan: Plan, step: Step) -> list[OperationError]:
         """Return why the voters do not serve. This only looks, so it does not stay among the steps."""

@@ -209,6 +209,16 @@ class Hold:
     notes: tuple[str, ...] = ()  # why a choice is missing, and other facts that matter for it
     is_undoing: bool = False  # the undo of the step has failed, not the step
 
+    @property
+    def cause(self) -> str:
+        """The first line of the reason."""
+        return self.reason.strip().partition("\n")[0]
+
+    @property
+    def output(self) -> str:
+        """What the reason quotes after its first line, such as a journal."""
+        return self.reason.strip().partition("\n")[2]
+
 
 @dataclass(frozen=True, slots=True)
 class HoldResolution:

@@ -22,7 +22,8 @@ from tests.support.restore.first_member_on_fakes import JOIN_COMMAND, TRIAL_COMM
 from tests.support.restore.lost_quorum import DATABASE, LOG, POSITION, REVISION
 from tests.support.restore.orphaned_restore import adopt_restore
 from tests.support.restore.restore_commands import KEEP_DATA, START_ETCD
-from tests.support.restore.restore_on_fakes import approve, resolve_hold, wait_for_hold
+from tests.support.restore.restore_on_fakes import approve, resolve_hold, wait_for_hold, wait_for_phase
+from workflows.restore import Restore
 
 pytestmark = pytest.mark.server
 
@@ -145,6 +146,26 @@ async def test_failed_trial_of_the_third_node_holds_before_the_second_joins(fake
     assert ADMISSION_FILE in fakes.records
     assert (is_fenced(fakes, "b"), is_fenced(fakes, "c")) == (True, True)
     assert (fakes.list_running("etcd"), fakes.list_running("kube-apiserver")) == ("a", "a")
+
+
+@pytest.mark.long
+async def test_loss_of_the_only_voter_is_named_first_and_ends_the_note_that_it_serves(
+    fakes: FirstMemberOnFakes,
+) -> None:
+    fakes.machines["b"].breaks = JOIN_COMMAND
+    async with fakes.worker():
+        handle = await fakes.begin()
+        await wait_for_hold(handle)
+        assert (await handle.query(Restore.progress)).notes[0].startswith("etcd serves again on a")
+        fakes.etcd.silent = {"a"}
+        await resolve_hold(handle, 1, HoldChoice.RETRY)
+        assert (await wait_for_hold(handle, 2)).cause.startswith("cluster: the restored cluster does not serve")
+        await resolve_hold(handle, 2, HoldChoice.RETRY)
+        assert not (await wait_for_phase(handle, "running")).notes
+        await wait_for_hold(handle, 3)
+        fakes.etcd.silent, fakes.machines["b"].breaks = set(), ""
+        await resolve_hold(handle, 3, HoldChoice.RETRY)
+        assert (await asyncio.wait_for(handle.result(), 120)).outcome == Outcome.RESTORED
 
 
 @pytest.mark.parametrize("command", [JOIN_COMMAND, START_ETCD], ids=["join", "start"])
