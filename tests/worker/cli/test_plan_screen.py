@@ -107,9 +107,9 @@ def test_last_line_says_whether_another_source_loses_less() -> None:
     plan = plan_after_lost_quorum()
     assert render_words(plan).endswith("to the same revision: quorate restore demo --from-member a")
     plan = replace(plan, chosen=replace(plan.chosen, snapshot=replace(plan.snapshot, id="demo/older", revision=7)))
-    better = "Another source loses less or the same: quorate restore demo --from-member a"
-    assert render_rows(plan)[-1].strip() == better
-    assert render_plan(plan, ViewStyle(is_verbose=True)).endswith(better)
+    better = "Another source, at revision 41, loses less or the same: quorate restore demo --from-member a"
+    assert render_words(plan).endswith(better)
+    assert " ".join(render_plan(plan, ViewStyle(is_verbose=True)).split()).endswith(better)
     start = RecoveryOption("start", "start the members", NO_LOSS, "ssh a systemctl start etcd")
     assert render_words(replace(plan, ways=(start,))).endswith("loses nothing: ssh a systemctl start etcd")
 

@@ -267,5 +267,6 @@ def describe_other_way(plan: Plan) -> OtherWay | None:
     if way.is_lossless:
         return OtherWay("Another way loses nothing:", way.advice)
     if verdict.word == "Yes":
-        return OtherWay("Another source loses less or the same:", way.advice)
+        revision = f", at revision {way.source.revision}," if way.source and way.source.revision else ""
+        return OtherWay(f"Another source{revision} loses less or the same:", way.advice)
     return OtherWay("Quorate recommends another way to the same revision:", way.advice)
