@@ -83,8 +83,8 @@ COMPARISONS = {
             lost_quorum.FORCED.format(lost_quorum.FIRST_API_WRITE),
         ),
         Figure(
-            "outage of the API in a restore, 100 MiB, K3s",
-            "bench-only-k3s",
+            "outage of the API in a restore, 40,000 records, K3s",
+            "bench-only-k3s-records-40000",
             "from the first stop until all API servers take writes, against --cluster-reset and rejoin",
         ),
     ),
@@ -102,7 +102,7 @@ VALUES = {
             MOMENT_LOST,
             lost_quorum.FROM_MOMENT,
         ),
-        Figure("undelete 100 objects, 100 MiB", "bench-only-undelete", UNDELETE.format(100)),
+        Figure("undelete 100 objects, 40,000 records", "bench-only-undelete-records-40000", UNDELETE.format(100)),
         Figure("undelete 10,000 objects, 700 MiB", "bench-only-undelete-many", UNDELETE.format(10_000)),
         Figure(
             "restore onto new machines, 100 MiB, kubeadm",
