@@ -281,9 +281,8 @@ def format_sources(results: Iterable[str], folder: Path) -> str:
 
 
 def describe_runs(records: Sequence[Record]) -> str:
-    runs, failures = sum(each.runs for each in records), sum(each.failures or 0 for each in records)
-    failed = ", failures unknown" * any(each.failures is None for each in records)
-    return f"{runs} {'run' if runs == 1 else 'runs'}" + (f", **{failures} failed**" if failures else failed)
+    runs, failures = sum(each.runs for each in records), sum(each.failures for each in records)
+    return f"{runs} {'run' if runs == 1 else 'runs'}" + (f", **{failures} failed**" if failures else "")
 
 
 def describe_machine(results: Iterable[str], folder: Path) -> str:

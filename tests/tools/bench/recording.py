@@ -38,7 +38,7 @@ class Record:
     version: str
     hardware: Hardware
     runs: int  # rounds; a command that ends with an error counts as one failed run
-    failures: int | None  # None if it is unknown
+    failures: int
     rows: tuple[Row, ...] = ()  # none if the command ended with an error
     note: str = ""
 
