@@ -210,13 +210,13 @@ class Hold:
     is_undoing: bool = False  # the undo of the step has failed, not the step
 
     @property
-    def cause(self) -> str:
+    def short_reason(self) -> str:
         """The first line of the reason."""
         return self.reason.strip().partition("\n")[0]
 
     @property
-    def output(self) -> str:
-        """What the reason quotes after its first line, such as a journal."""
+    def quoted_output(self) -> str:
+        """The other lines of the reason, such as a journal."""
         return self.reason.strip().partition("\n")[2]
 
 

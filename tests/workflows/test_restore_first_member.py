@@ -159,7 +159,8 @@ async def test_loss_of_the_only_voter_is_named_first_and_ends_the_note_that_it_s
         assert (await handle.query(Restore.progress)).notes[0].startswith("etcd serves again on a")
         fakes.etcd.silent = {"a"}
         await resolve_hold(handle, 1, HoldChoice.RETRY)
-        assert (await wait_for_hold(handle, 2)).cause.startswith("cluster: the restored cluster does not serve")
+        hold = await wait_for_hold(handle, 2)
+        assert hold.short_reason.startswith("cluster: the restored cluster does not serve")
         await resolve_hold(handle, 2, HoldChoice.RETRY)
         assert not (await wait_for_phase(handle, "running")).notes
         await wait_for_hold(handle, 3)

@@ -30,7 +30,7 @@ def format_waiting(status: OperationStatus, format_advice: AdviceFormat, console
         return
     if hold := status.hold:
         choices = format_advice(advise_hold_choices(status))
-        yield join_lines((f"is held at {name_held_step(hold)}: {hold.cause}", f"  {choices}"))
+        yield join_lines((f"is held at {name_held_step(hold)}: {hold.short_reason}", f"  {choices}"))
     yield from format_notes(status, format_advice, console_url)
 
 
